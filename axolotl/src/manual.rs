@@ -11,8 +11,8 @@ use crate::command::command;
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ManualArgs {
     /// Output directory; created if missing.
-    #[arg(value_name = "DIR")]
-    pub(crate) directory: PathBuf,
+    #[arg(id = "directory", value_name = "DIR")]
+    pub(crate) output_directory: PathBuf,
 }
 
 /// Writes the pages.
@@ -20,8 +20,8 @@ pub(crate) struct ManualArgs {
 /// # Errors
 /// When the directory cannot be written to.
 pub(crate) fn run(args: &ManualArgs) -> anyhow::Result<ExitCode> {
-    fs::create_dir_all(&args.directory)
-        .and_then(|()| clap_mangen::generate_to(command(), &args.directory))
-        .with_context(|| args.directory.display().to_string())?;
+    fs::create_dir_all(&args.output_directory)
+        .and_then(|()| clap_mangen::generate_to(command(), &args.output_directory))
+        .with_context(|| args.output_directory.display().to_string())?;
     Ok(ExitCode::SUCCESS)
 }

@@ -104,7 +104,8 @@ impl ApprovableDecision {
 )]
 pub struct Approval {
     /// The signer.
-    pub key: PublicKey,
+    #[serde(rename = "key")]
+    pub signer_key: PublicKey,
     /// The signature over chain and decision.
     pub signature: Signature,
 }
@@ -113,14 +114,14 @@ impl Approval {
     /// Signs a decision.
     pub fn new(chain: &ChainRef, decision: &ApprovableDecision, key: &KeyPair) -> Self {
         Self {
-            key: key.public(),
+            signer_key: key.public(),
             signature: key.sign(&decision.sign_bytes(chain)),
         }
     }
 
     /// Returns whether the signature is a valid one by `key` over the decision.
     pub fn verify(&self, chain: &ChainRef, decision: &ApprovableDecision) -> bool {
-        self.key
+        self.signer_key
             .verify(&decision.sign_bytes(chain), &self.signature)
     }
 }
@@ -194,7 +195,7 @@ impl OfflineKeys {
         let has_approved = |key: &&PublicKey| {
             approvals
                 .iter()
-                .any(|approval| approval.key == **key && approval.verify(chain, decision))
+                .any(|approval| approval.signer_key == **key && approval.verify(chain, decision))
         };
         self.keys.iter().filter(has_approved).count() >= self.threshold
     }
@@ -355,7 +356,7 @@ impl GenesisAuthorities {
         owners: Option<&Ownership>,
         signed: &SignedRecord,
     ) -> Option<Authority> {
-        let appointment = signed.appointment.as_deref();
+        let appointment = signed.authority_appointment.as_deref();
         let authority = self.appointed_authority(chain, owners, appointment)?;
 
         // If the record has a charter (the owners' rules), that charter must record ("anchor") the
@@ -530,14 +531,14 @@ impl GenesisAuthorities {
             .chain(people.map(|key| (key, &peoples_decision)))
             .collect();
         for approval in &signed.approvals {
-            missing_decisions.remove(&approval.key);
+            missing_decisions.remove(&approval.signer_key);
         }
 
         // A key leaves `missing_decisions` even if its approval then fails to verify, so that a
         // long list from a peer costs at most one signature check per possible signer.
         let is_new_and_valid = |approval: &&Approval| {
             missing_decisions
-                .remove(&approval.key)
+                .remove(&approval.signer_key)
                 .is_some_and(|decision| approval.verify(chain, decision))
         };
         offered.iter().filter(is_new_and_valid).copied().collect()

@@ -211,7 +211,8 @@ pub enum ForkChangeFault {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 pub struct ForkSchedule {
     /// The fork that applies below the height of `next`, or at every height if it is absent.
-    pub in_force: Fork,
+    #[serde(rename = "in_force")]
+    pub fork_before_next_activation: Fork,
     /// The activation that was scheduled last. Its height may already have been reached.
     #[serde(rename = "next", default, skip_serializing_if = "Option::is_none")]
     pub next_activation: Option<ForkActivation>,
@@ -222,14 +223,15 @@ impl ForkSchedule {
     pub fn at(&self, height: Height) -> Fork {
         match self.next_activation {
             Some(next) if next.height <= height => next.fork,
-            _ => self.in_force,
+            _ => self.fork_before_next_activation,
         }
     }
 
     /// Returns the newest fork in the schedule, which a node must support to keep following the
     /// chain.
     pub fn newest(&self) -> Fork {
-        self.next_activation.map_or(self.in_force, |next| next.fork)
+        self.next_activation
+            .map_or(self.fork_before_next_activation, |next| next.fork)
     }
 
     /// Returns the schedule as of a height: a fork activated at or below it moves to `in_force`.
@@ -237,7 +239,7 @@ impl ForkSchedule {
     #[must_use]
     pub fn as_of(&self, height: Height, genesis_fork: Fork) -> Self {
         Self {
-            in_force: self.at(height).max(genesis_fork),
+            fork_before_next_activation: self.at(height).max(genesis_fork),
             next_activation: self.next_activation.filter(|next| next.height > height),
         }
     }
@@ -271,7 +273,7 @@ impl ForkSchedule {
 
                 // Refuse a fork that is already in force, or that the genesis names: a fork is
                 // activated either by a time in the genesis or by a record, never by both.
-                let newest_fork = current.in_force.max(genesis_fork);
+                let newest_fork = current.fork_before_next_activation.max(genesis_fork);
                 if activation.fork <= newest_fork {
                     return Err(ForkChangeFault::InForce {
                         fork: activation.fork,

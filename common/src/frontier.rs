@@ -23,8 +23,8 @@ use crate::{CommitCertificate, Epoch, Hash, Height, SignedRecord};
 pub struct Frontier {
     /// The timeline: the last epoch that began with accepted data loss, or 0 if none did. Absent if
     /// it is not known.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub timeline: Option<Epoch>,
+    #[serde(rename = "timeline", default, skip_serializing_if = "Option::is_none")]
+    pub timeline_start_epoch: Option<Epoch>,
     /// The newest epoch that has started.
     pub epoch: Epoch,
     /// Height of the last block.
@@ -55,7 +55,7 @@ impl Frontier {
     /// Returns a position whose timeline and hash are not known.
     pub const fn new(epoch: Epoch, height: Height) -> Self {
         Self {
-            timeline: None,
+            timeline_start_epoch: None,
             epoch,
             height,
             block_hash: None,
@@ -66,7 +66,7 @@ impl Frontier {
     #[must_use]
     pub const fn with_timeline(self, timeline: Epoch) -> Self {
         Self {
-            timeline: Some(timeline),
+            timeline_start_epoch: Some(timeline),
             ..self
         }
     }
@@ -86,7 +86,7 @@ impl Frontier {
     /// block after accepted data loss.
     pub fn compare(&self, copy: &Self) -> FrontierGap {
         // If either timeline is unknown, the two cannot be taken to be the same.
-        let is_same_timeline = match self.timeline.zip(copy.timeline) {
+        let is_same_timeline = match self.timeline_start_epoch.zip(copy.timeline_start_epoch) {
             Some((own, other)) if own > other => return FrontierGap::Timeline,
             Some((own, other)) if own < other => return FrontierGap::None,
             Some(_) => true,
@@ -136,8 +136,8 @@ impl From<&CommitCertificate> for Frontier {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct FrontierProofs {
     /// The highest known certificates of those epochs.
-    #[serde(default)]
-    pub certificates: Vec<CommitCertificate>,
+    #[serde(rename = "certificates", default)]
+    pub highest_certificates: Vec<CommitCertificate>,
     /// The recovery, forced and restart records that ended some of them.
     #[serde(rename = "records", default)]
     pub epoch_ending_records: Vec<SignedRecord>,
@@ -150,16 +150,17 @@ impl FrontierProofs {
 
     /// Returns whether there are no proofs.
     pub fn is_empty(&self) -> bool {
-        self.certificates.is_empty() && self.epoch_ending_records.is_empty()
+        self.highest_certificates.is_empty() && self.epoch_ending_records.is_empty()
     }
 
     /// Truncates both lists to [`Self::MAX`], and then adds the highest certificate, which the
     /// registry's answers carry in a separate field.
     #[must_use]
     pub fn with_highest(mut self, highest: Option<Box<CommitCertificate>>) -> Self {
-        self.certificates.truncate(Self::MAX);
+        self.highest_certificates.truncate(Self::MAX);
         self.epoch_ending_records.truncate(Self::MAX);
-        self.certificates.extend(highest.map(|boxed| *boxed));
+        self.highest_certificates
+            .extend(highest.map(|boxed| *boxed));
         self
     }
 }

@@ -184,7 +184,8 @@ pub struct ConsensusTiming {
     pub rebroadcast_interval_ms: u64,
     /// Length of the veto: a node refuses to seal its epoch for this long after the last block that
     /// votes decided, and after the last heartbeats of a quorum.
-    pub seal_veto_ms: u64,
+    #[serde(rename = "sealVetoMs")]
+    pub seal_veto_period_ms: u64,
     /// A shorter veto, which applies once validators have seen so many others exit that no quorum
     /// is left. If absent, the full veto always applies. Release 0.2 refuses a genesis with this
     /// field.
@@ -243,8 +244,8 @@ impl ConsensusTiming {
     /// Returns the longest interval between empty blocks at which either blocks or heartbeats keep
     /// renewing the veto.
     pub fn max_empty_block_interval_ms(&self) -> u64 {
-        let max_without_heartbeats_ms = self.seal_veto_ms / 3;
-        let can_heartbeats_renew_veto = self.seal_veto_ms >= MIN_VETO_MS;
+        let max_without_heartbeats_ms = self.seal_veto_period_ms / 3;
+        let can_heartbeats_renew_veto = self.seal_veto_period_ms >= MIN_VETO_MS;
         if can_heartbeats_renew_veto {
             max_without_heartbeats_ms.max(MAX_IDLE_INTERVAL_MS)
         } else {
@@ -254,7 +255,7 @@ impl ConsensusTiming {
 
     /// Returns whether empty blocks are too rare to renew the veto without heartbeats.
     fn has_rare_blocks(&self) -> bool {
-        self.empty_block_interval_ms > self.seal_veto_ms / 3
+        self.empty_block_interval_ms > self.seal_veto_period_ms / 3
     }
 }
 
@@ -270,7 +271,7 @@ impl Default for ConsensusTiming {
             timeout_increase_per_round_ms: 200,
             max_timeout_ms: 3_000,
             rebroadcast_interval_ms: 700,
-            seal_veto_ms: 15_000,
+            seal_veto_period_ms: 15_000,
             seal_veto_after_exits_ms: None,
         }
     }
@@ -376,8 +377,12 @@ pub struct AxolotlGenesis {
     pub requires_account_roles: bool,
     /// The contract whose `transactionAllowed` must permit each transaction. It needs an oldest
     /// release of 0.7.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub account_rules: Option<AccountAddress>,
+    #[serde(
+        rename = "accountRules",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub account_rules_contract: Option<AccountAddress>,
     /// Whether the authority signs the short form of records and directives. Releases before 0.6
     /// refuse a genesis with this field.
     #[serde(
@@ -396,8 +401,12 @@ pub struct AxolotlGenesis {
     pub uses_compact_storage: bool,
     /// The oldest release that may run the chain. Releases before 0.7 refuse a genesis with this
     /// field.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub oldest_release: Option<OldestRelease>,
+    #[serde(
+        rename = "oldestRelease",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub oldest_allowed_release: Option<OldestRelease>,
     /// Largest contract that can be deployed, bytes; init code may be twice as long. By default
     /// 24,576 (EIP-170).
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -602,7 +611,7 @@ impl GenesisDocument {
     pub fn first_epoch_record(&self) -> EpochRecord {
         let ownership = self.axolotl_section.ownership();
         EpochRecord {
-            base_height: self.genesis_height.height(),
+            starts_after_height: self.genesis_height.height(),
             ownership: ownership.expect("the document was checked").map(Box::new),
             ..EpochRecord::genesis(&self.chain, self.axolotl_section.validators.clone())
         }
@@ -688,8 +697,8 @@ impl AxolotlGenesis {
 
         let mut ownership = FoundingOwner::ownership(&self.owners, &self.validators)?;
         ownership.charter = self.fault_model.map(OwnersCharter::from);
-        ownership.governance =
-            OldestRelease::has_motions(self.oldest_release).then_some(GovernanceLink::Renews);
+        ownership.governance = OldestRelease::has_motions(self.oldest_allowed_release)
+            .then_some(GovernanceLink::Renews);
         ownership.check_quorum(self.quorum_rule)?;
         Ok(Some(ownership))
     }
@@ -748,7 +757,7 @@ impl AxolotlGenesis {
             timing.precommit_timeout_ms,
             timing.max_timeout_ms,
             timing.rebroadcast_interval_ms,
-            timing.seal_veto_ms,
+            timing.seal_veto_period_ms,
         ];
         if must_be_positive.contains(&0) {
             return Err(field_error(
@@ -769,7 +778,7 @@ impl AxolotlGenesis {
         if timing.empty_block_interval_ms > timing.max_empty_block_interval_ms() {
             let fault = GenesisFieldFault::EmptyBlockIntervalTooLong {
                 interval_ms: timing.empty_block_interval_ms,
-                seal_veto_ms: timing.seal_veto_ms,
+                seal_veto_ms: timing.seal_veto_period_ms,
             };
             return Err(field_error("axolotl.timing.emptyBlockIntervalMs", fault));
         }
@@ -834,7 +843,7 @@ impl AxolotlGenesis {
 
     /// Returns the path of a field that is set, and that releases before 0.7 do not know.
     fn field_needing_0_7(&self) -> Option<&'static str> {
-        if self.account_rules.is_some() {
+        if self.account_rules_contract.is_some() {
             return Some("axolotl.accountRules");
         }
         self.is_marked_for_development
@@ -843,7 +852,7 @@ impl AxolotlGenesis {
 
     fn check_oldest_release(&self) -> Result<(), GenesisError> {
         if let Some(field) = self.field_needing_0_7()
-            && self.oldest_release < Some(OldestRelease::V0_7)
+            && self.oldest_allowed_release < Some(OldestRelease::V0_7)
         {
             let fault = GenesisFieldFault::NeedsRelease(OldestRelease::V0_7);
             return Err(field_error(field, fault));

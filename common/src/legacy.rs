@@ -41,10 +41,11 @@ fn decode_ending_in_record<T: BorshDeserialize>(
     };
 
     // Retry with the padding appended. Accept the result only if the padding became an empty
-    // `appointment` and empty `approvals`, the fields that the legacy encoding lacks. Otherwise the
+    // `authority_appointment` and empty `approvals`, the fields that the legacy encoding lacks. Otherwise the
     // padding may have completed a truncated signature in a damaged value of the current encoding.
-    let is_legacy =
-        |signed: &SignedRecord| signed.appointment.is_none() && signed.approvals.is_empty();
+    let is_legacy = |signed: &SignedRecord| {
+        signed.authority_appointment.is_none() && signed.approvals.is_empty()
+    };
     let padded = [bytes, &MISSING_FIELDS].concat();
     match T::try_from_slice(&padded) {
         Ok(value) if record_of(&value).is_some_and(is_legacy) => Ok(value),
@@ -62,7 +63,7 @@ pub fn decode_promises(bytes: &[u8]) -> io::Result<PromisesToRegistry> {
         let (accepted_start, promised_ballot) =
             BorshDeserialize::try_from_slice(bytes).map_err(|_| error)?;
         Ok(PromisesToRegistry {
-            accepted_registry_start: accepted_start,
+            accepted_registry_run: accepted_start,
             promised_ballot,
             ..PromisesToRegistry::default()
         })

@@ -128,7 +128,7 @@ pub struct SlowBlocksWarning {
     /// The gas limit.
     pub gas_limit: u64,
     /// Execution time of the slowest block, milliseconds.
-    pub slowest_block_ms: u64,
+    pub slowest_block_execution_ms: u64,
     /// Time that a round has for execution, milliseconds.
     pub execution_time_per_round_ms: u64,
     /// The chain's longest timeout, milliseconds.
@@ -148,7 +148,7 @@ impl fmt::Display for SlowBlocksWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
             gas_limit,
-            slowest_block_ms,
+            slowest_block_execution_ms: slowest_block_ms,
             execution_time_per_round_ms: round_ms,
             max_timeout_ms,
             max_gas_limit_for_timeouts: advised_limit,
@@ -220,7 +220,7 @@ pub fn check_execution_time(
     // Advise raising the oldest release to 0.7 if the resulting block period lets the leader build
     // for longer, even if the largest gas limit stays the same.
     let upgraded = ChainParams {
-        oldest_release: Some(OldestRelease::V0_7),
+        oldest_allowed_release: Some(OldestRelease::V0_7),
         ..*params
     };
     let would_build_longer = block_period.is_none()
@@ -232,7 +232,7 @@ pub fn check_execution_time(
     let slowest_ms = params.gas_limit.div_ceil(SLOWEST_GAS_PER_MS);
     Err(SlowBlocksWarning {
         gas_limit: params.gas_limit,
-        slowest_block_ms: slowest_ms,
+        slowest_block_execution_ms: slowest_ms,
         execution_time_per_round_ms: execution_budget_ms(timing, block_period),
         max_timeout_ms: longest_timeout_ms(timing, block_period),
         max_gas_limit_for_timeouts: max_gas_limit,
@@ -454,7 +454,10 @@ mod tests {
         assert_eq!(check_execution_time(DEFAULT_GAS_LIMIT, &timing), Ok(()));
         let slow = check_execution_time(DEFAULT_GAS_LIMIT + 1, &timing).unwrap_err();
         assert_eq!(
-            (slow.slowest_block_ms, slow.execution_time_per_round_ms),
+            (
+                slow.slowest_block_execution_ms,
+                slow.execution_time_per_round_ms
+            ),
             (1_201, 1_200)
         );
         let slow = check_execution_time(300_000_000, &timing).unwrap_err();
@@ -484,7 +487,7 @@ mod tests {
             let params = ChainParams {
                 gas_limit: 700_000_000,
                 min_block_interval_ms,
-                oldest_release,
+                oldest_allowed_release: oldest_release,
                 ..ChainParams::default()
             };
             check_execution_time(&params, &ConsensusTiming::default()).unwrap_err()

@@ -145,13 +145,14 @@ pub struct EpochRecord {
     /// The validators, in the order in which leadership passes from one round to the next.
     pub members: Vec<Member>,
     /// The first block that this epoch votes on is above this height.
-    pub base_height: Height,
+    #[serde(rename = "base_height")]
+    pub starts_after_height: Height,
     /// The height from which no block may carry this planned record any more.
     pub expiry_height: Option<Height>,
     /// The last block of the lost epoch, with the statements that justify it. Present only in
     /// recovery, forced and restart records. A restart has no statements.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub handover: Option<Box<EpochHandover>>,
+    #[serde(rename = "handover", default, skip_serializing_if = "Option::is_none")]
+    pub lost_epoch_handover: Option<Box<EpochHandover>>,
     /// The owners of the seats; `None` on a chain without owners.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ownership: Option<Box<Ownership>>,
@@ -164,9 +165,9 @@ impl BorshSerialize for EpochRecord {
             kind,
             predecessor_hash: succeeds,
             members,
-            base_height,
+            starts_after_height: base_height,
             expiry_height,
-            handover,
+            lost_epoch_handover: handover,
             ownership,
         } = self;
 
@@ -189,9 +190,9 @@ impl BorshDeserialize for EpochRecord {
             kind,
             predecessor_hash: succeeds,
             members,
-            base_height,
+            starts_after_height: base_height,
             expiry_height,
-            handover,
+            lost_epoch_handover: handover,
             ownership: ownership.map(Box::new),
         })
     }
@@ -205,9 +206,9 @@ impl EpochRecord {
             kind: RecordKind::Genesis,
             predecessor_hash: chain.genesis_hash,
             members,
-            base_height: Height(0),
+            starts_after_height: Height(0),
             expiry_height: None,
-            handover: None,
+            lost_epoch_handover: None,
             ownership: None,
         }
     }
@@ -259,7 +260,9 @@ impl EpochRecord {
     /// Returns whether the record raises the chain's oldest release to one with motions.
     pub fn enables_motions(&self) -> bool {
         let request = self.kind.params().and_then(ParamsChange::request);
-        OldestRelease::has_motions(request.and_then(|request| request.new_values.oldest_release))
+        OldestRelease::has_motions(
+            request.and_then(|request| request.new_values.oldest_allowed_release),
+        )
     }
 
     /// Returns the length of the borsh encoding in bytes; see [`MAX_RECORD_BYTES`].
@@ -304,9 +307,9 @@ impl EpochRecord {
     pub fn with_signature(self, signature: Signature) -> SignedRecord {
         SignedRecord {
             record: self,
-            signature,
+            authority_signature: signature,
             draft_acknowledgements: Vec::new(),
-            appointment: None,
+            authority_appointment: None,
             approvals: Vec::new(),
         }
     }
@@ -328,7 +331,8 @@ pub struct SignedRecord {
     /// The signed record.
     pub record: EpochRecord,
     /// The authority's signature over [`EpochRecord::signable`].
-    pub signature: Signature,
+    #[serde(rename = "signature")]
+    pub authority_signature: Signature,
     /// Acknowledgements of the nodes that staged the draft of a recovery or forced record. The
     /// record's hash does not cover them, so a registry that takes over can sign the same draft
     /// with other acknowledgements.
@@ -339,8 +343,12 @@ pub struct SignedRecord {
     )]
     pub draft_acknowledgements: Vec<DraftAcknowledgement>,
     /// The appointment of the authority that signed, unless that is the one in the genesis.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub appointment: Option<Box<Appointment>>,
+    #[serde(
+        rename = "appointment",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub authority_appointment: Option<Box<Appointment>>,
     /// Approvals by nodes that gain or leave a seat, by owners, and by holders of offline keys. The
     /// record's hash does not cover them either.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -357,13 +365,13 @@ impl SignedRecord {
     /// Returns the form in which this authority has signed; `None` if it has not.
     pub fn form(&self, chain: &ChainRef, authority: &PublicKey) -> Option<SignatureForm> {
         let signable = self.record.signable(chain);
-        signable.verify(authority, &self.signature)
+        signable.verify(authority, &self.authority_signature)
     }
 
     /// Returns whether other owners than those of `set` may have appointed the signer. If so, this
     /// node may be unable to verify a genuine record, and must not blame the peer that relayed it.
     pub fn may_have_other_owners(&self, set: &ValidatorSet) -> bool {
-        self.appointment.is_some()
+        self.authority_appointment.is_some()
             && self.record.ownership.is_some()
             && self.record.predecessor_hash != set.record_hash()
     }
@@ -403,7 +411,7 @@ impl SignedRecord {
         self.approvals.len() > max_approvals
             || self.draft_acknowledgements.len() > max_acknowledgements
             || self
-                .appointment
+                .authority_appointment
                 .as_deref()
                 .is_some_and(Appointment::is_padded)
     }

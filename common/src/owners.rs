@@ -303,7 +303,7 @@ impl Ownership {
         let has_approved = |owner: &&Owner| {
             verified_approvals
                 .iter()
-                .any(|approval| approval.key == owner.key)
+                .any(|approval| approval.signer_key == owner.key)
         };
         let approving_seats: usize = self
             .owners
@@ -328,7 +328,7 @@ impl Ownership {
         let has_approved = |owner: &&Owner| {
             approvals
                 .iter()
-                .find(|approval| approval.key == owner.key)
+                .find(|approval| approval.signer_key == owner.key)
                 .is_some_and(|approval| approval.verify(chain, decision))
         };
         let approving_seats: usize = self

@@ -67,8 +67,12 @@ pub struct ChainParams {
     #[serde(rename = "permissions")]
     pub requires_account_roles: bool,
     /// The contract whose `transactionAllowed` must permit each transaction.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub account_rules: Option<AccountAddress>,
+    #[serde(
+        rename = "account_rules",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub account_rules_contract: Option<AccountAddress>,
     /// Whether the authority signs the short form of records and directives.
     #[serde(
         rename = "short_signatures",
@@ -77,8 +81,12 @@ pub struct ChainParams {
     )]
     pub authority_signs_short_form: bool,
     /// The oldest release that may run the chain, once that is 0.7 or later.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub oldest_release: Option<OldestRelease>,
+    #[serde(
+        rename = "oldest_release",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub oldest_allowed_release: Option<OldestRelease>,
 }
 
 impl Default for ChainParams {
@@ -96,9 +104,9 @@ impl Default for ChainParams {
             fee_recipient: None,
             block_reward: Wei(0),
             requires_account_roles: false,
-            account_rules: None,
+            account_rules_contract: None,
             authority_signs_short_form: false,
-            oldest_release: None,
+            oldest_allowed_release: None,
         }
     }
 }
@@ -130,9 +138,11 @@ impl ChainParams {
             fee_recipient: axolotl.fee_recipient.and_then(AccountAddress::non_zero),
             block_reward: axolotl.block_reward.unwrap_or_default(),
             requires_account_roles: axolotl.requires_account_roles,
-            account_rules: axolotl.account_rules.and_then(AccountAddress::non_zero),
+            account_rules_contract: axolotl
+                .account_rules_contract
+                .and_then(AccountAddress::non_zero),
             authority_signs_short_form: axolotl.authority_signs_short_form,
-            oldest_release: axolotl.oldest_release,
+            oldest_allowed_release: axolotl.oldest_allowed_release,
         }
     }
 
@@ -163,12 +173,12 @@ impl ChainParams {
             block_reward: new.block_reward.unwrap_or(self.block_reward),
             requires_account_roles: self.requires_account_roles
                 || new.administrator_changes().is_some(),
-            account_rules: new
-                .account_rules
-                .map_or(self.account_rules, AccountAddress::non_zero),
+            account_rules_contract: new
+                .account_rules_contract
+                .map_or(self.account_rules_contract, AccountAddress::non_zero),
             authority_signs_short_form: self.authority_signs_short_form
                 || new.enables_short_form_signing,
-            oldest_release: self.oldest_release.max(new.oldest_release),
+            oldest_allowed_release: self.oldest_allowed_release.max(new.oldest_allowed_release),
         }
     }
 
@@ -177,7 +187,7 @@ impl ChainParams {
         let for_short_signatures = self
             .authority_signs_short_form
             .then_some(OldestRelease::V0_6);
-        self.oldest_release.max(for_short_signatures)
+        self.oldest_allowed_release.max(for_short_signatures)
     }
 
     /// Returns the *block period*, if the chain has one: a minimum block interval that includes the
@@ -186,8 +196,8 @@ impl ChainParams {
     /// Validators of release 0.6 would give up on a leader that builds for so long. A chain that
     /// they may still run therefore has no period, and only pauses for the interval.
     pub fn block_period(&self) -> Option<Duration> {
-        let has_period =
-            self.min_block_interval_ms > 0 && self.oldest_release >= Some(OldestRelease::V0_7);
+        let has_period = self.min_block_interval_ms > 0
+            && self.oldest_allowed_release >= Some(OldestRelease::V0_7);
         has_period.then(|| Duration::from_millis(self.min_block_interval_ms))
     }
 
@@ -234,7 +244,9 @@ impl ChainParams {
             empty_block_interval_ms: Some(self.empty_block_interval_ms),
             fee_recipient: Some(self.fee_recipient.unwrap_or(AccountAddress::ZERO)),
             block_reward: Some(self.block_reward),
-            account_rules: Some(self.account_rules.unwrap_or(AccountAddress::ZERO)),
+            account_rules_contract: Some(
+                self.account_rules_contract.unwrap_or(AccountAddress::ZERO),
+            ),
             ..ParamsUpdate::default()
         };
         let mut entries = full_update.entries();
@@ -299,13 +311,13 @@ pub enum Param {
     FeeRecipient,
     /// See [`ChainParams::block_reward`].
     BlockReward,
-    /// See [`ChainParams::account_rules`].
+    /// See [`ChainParams::account_rules_contract`].
     AccountRules,
     /// See [`ChainParams::requires_account_roles`].
     Permissions,
     /// See [`ChainParams::authority_signs_short_form`].
     ShortSignatures,
-    /// See [`ChainParams::oldest_release`].
+    /// See [`ChainParams::oldest_allowed_release`].
     OldestRelease,
 }
 
@@ -370,7 +382,7 @@ pub struct ParamsUpdate {
     /// removes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[borsh(skip)]
-    pub account_rules: Option<AccountAddress>,
+    pub account_rules_contract: Option<AccountAddress>,
     /// Switches short signatures on, permanently.
     #[serde(
         rename = "short_signatures",
@@ -382,13 +394,13 @@ pub struct ParamsUpdate {
     /// `short_signatures`, the only record that release 0.6 reads and 0.5 does not.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[borsh(skip)]
-    pub oldest_release: Option<OldestRelease>,
+    pub oldest_allowed_release: Option<OldestRelease>,
 }
 
 impl ParamsUpdate {
     /// Returns whether the update ends the rollback to an earlier release.
     pub fn ends_rollback(&self) -> bool {
-        self.enables_short_form_signing || self.oldest_release.is_some()
+        self.enables_short_form_signing || self.oldest_allowed_release.is_some()
     }
 
     /// Returns whether the update decides who gets ether or who may transact. On a chain with
@@ -396,15 +408,15 @@ impl ParamsUpdate {
     pub fn needs_approval(&self) -> bool {
         self.fee_recipient.is_some()
             || self.block_reward.is_some()
-            || self.account_rules.is_some()
+            || self.account_rules_contract.is_some()
             || self.administrator_changes().is_some()
     }
 
     /// Returns the update's change of administrators, from whichever of the two fields is set.
     pub fn administrator_changes(&self) -> Option<AdministratorChanges> {
         let grant_only = |account| AdministratorChanges {
-            grant: vec![account],
-            revoke: Vec::new(),
+            accounts_to_grant: vec![account],
+            accounts_to_revoke: Vec::new(),
         };
         self.administrator_changes
             .clone()
@@ -444,7 +456,10 @@ impl ParamsUpdate {
             ),
             (Param::FeeRecipient, self.fee_recipient.map(address)),
             (Param::BlockReward, reward),
-            (Param::AccountRules, self.account_rules.map(address)),
+            (
+                Param::AccountRules,
+                self.account_rules_contract.map(address),
+            ),
             (
                 Param::Permissions,
                 self.administrator_changes().map(|roles| roles.to_string()),
@@ -455,7 +470,8 @@ impl ParamsUpdate {
             ),
             (
                 Param::OldestRelease,
-                self.oldest_release.map(|release| release.to_string()),
+                self.oldest_allowed_release
+                    .map(|release| release.to_string()),
             ),
         ];
         optional_entries

@@ -23,7 +23,7 @@ impl FinalityProof {
     pub fn height(&self) -> Height {
         match self {
             Self::Certificate(certificate) => certificate.height,
-            Self::Record(signed) => signed.record.base_height,
+            Self::Record(signed) => signed.record.starts_after_height,
         }
     }
 
@@ -34,7 +34,7 @@ impl FinalityProof {
             Self::Certificate(certificate) => Some(certificate.block_hash),
             Self::Record(signed) => signed
                 .record
-                .handover
+                .lost_epoch_handover
                 .as_ref()
                 .map(|handover| handover.base_block_hash),
         }

@@ -77,7 +77,7 @@ pub fn approvers(
         // highest head: it is the epoch that votes on the block above that head.
         RecordKind::Forced => {
             let highest_survivor = record
-                .handover
+                .lost_epoch_handover
                 .iter()
                 .flat_map(|handover| &handover.seal_statements)
                 .max_by_key(|survivor| survivor.statement.head_height);
@@ -160,7 +160,7 @@ fn has_approved(
 ) -> bool {
     approvals
         .iter()
-        .find(|approval| approval.key == *key)
+        .find(|approval| approval.signer_key == *key)
         .is_some_and(|approval| approval.verify(chain, decision))
 }
 

@@ -177,8 +177,8 @@ pub enum NodeState {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegisterRequest {
     /// The label that the node asks for. If absent, the registry assigns the next number.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node_id: Option<NodeId>,
+    #[serde(rename = "node_id", default, skip_serializing_if = "Option::is_none")]
+    pub requested_node_id: Option<NodeId>,
     /// Whether the node asks to be the first validator in the genesis.
     #[serde(rename = "is_leader", default)]
     pub wants_first_genesis_seat: bool,
@@ -188,10 +188,11 @@ pub struct RegisterRequest {
     /// ID of the node's data directory.
     pub volume_id: VolumeId,
     /// How often a node has been started on this data directory.
-    pub incarnation: u64,
+    #[serde(rename = "incarnation")]
+    pub node_start_count: u64,
     /// Random ID of this run of the node.
     #[serde(rename = "process")]
-    pub process_id: ProcessId,
+    pub random_run_id: ProcessId,
     /// Hash of the genesis document, if the node already has a chain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub genesis_hash: Option<Hash>,
@@ -213,8 +214,8 @@ pub struct RegisterRequest {
     pub supported_versions: SupportedVersions,
     /// Epoch of the node's next block. Absent if the node has no chain yet, or runs an earlier
     /// release.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub epoch: Option<Epoch>,
+    #[serde(rename = "epoch", default, skip_serializing_if = "Option::is_none")]
+    pub next_block_epoch: Option<Epoch>,
 }
 
 /// Answer to `POST /register`.
@@ -244,8 +245,8 @@ pub struct RegisterResponse {
     pub heartbeat_interval_ms: u64,
     /// The newest epoch in force at the registry. A joining node does not sync the state of an
     /// older epoch.
-    #[serde(default)]
-    pub epoch: Epoch,
+    #[serde(rename = "epoch", default)]
+    pub registry_epoch: Epoch,
     /// The highest commit certificate that the registry knows. If the node signed it, but the
     /// node's consensus log lacks that precommit, then the node's disk was rolled back.
     #[serde(
@@ -280,9 +281,11 @@ pub struct DiscoveredNode {
     /// libp2p peer id.
     pub peer_id: String,
     /// Host of the node's first libp2p address.
-    pub address: String,
+    #[serde(rename = "address")]
+    pub p2p_host: String,
     /// Port of the node's first libp2p address.
-    pub port: u16,
+    #[serde(rename = "port")]
+    pub p2p_port: u16,
     /// Full libp2p addresses, with `/p2p/…`.
     pub multiaddrs: Vec<String>,
     /// Role of the node.
@@ -310,7 +313,8 @@ pub struct Heartbeat {
     /// Label of the node. It must belong to the key that signed the request.
     pub node_id: NodeId,
     /// How often a node has been started on this data directory.
-    pub incarnation: u64,
+    #[serde(rename = "incarnation")]
+    pub node_start_count: u64,
     /// Sequence number, which grows with each heartbeat of one incarnation.
     #[serde(rename = "seq")]
     pub sequence_number: u64,
@@ -318,15 +322,15 @@ pub struct Heartbeat {
     pub height: Height,
     /// The node holds every block from this height up to its head, except for `gaps`.
     #[serde(rename = "oldest", default)]
-    pub oldest_block: Height,
+    pub oldest_held_block: Height,
     /// Epoch of the node's next block.
     pub epoch: Epoch,
     /// Hash of the record that defines `epoch`.
     #[serde(rename = "record", default, skip_serializing_if = "Option::is_none")]
     pub epoch_record_hash: Option<Hash>,
     /// The validator that built the head block, if there is one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub leader: Option<PublicKey>,
+    #[serde(rename = "leader", default, skip_serializing_if = "Option::is_none")]
+    pub head_block_builder: Option<PublicKey>,
     /// Number of transactions in the node's pool.
     pub tx_pool_size: usize,
     /// Number of connected peers.
@@ -336,8 +340,8 @@ pub struct Heartbeat {
     #[serde(rename = "reachable", default)]
     pub reachable_peers: Vec<PublicKey>,
     /// Whether the node is behind and fetching blocks.
-    #[serde(default)]
-    pub syncing: bool,
+    #[serde(rename = "syncing", default)]
+    pub is_syncing: bool,
     /// Progress of state sync, block sync or backfill, while one of them runs.
     #[serde(
         rename = "catching_up",
@@ -346,8 +350,8 @@ pub struct Heartbeat {
     )]
     pub catch_up_progress: Option<CatchUpProgress>,
     /// The node's use of CPU, memory and disk. Absent if the node cannot measure it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub resources: Option<NodeResourceUsage>,
+    #[serde(rename = "resources", default, skip_serializing_if = "Option::is_none")]
+    pub resource_usage: Option<NodeResourceUsage>,
     /// Time since the node last committed a block by votes rather than by sync. Absent if it has
     /// not done so since it started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -358,11 +362,11 @@ pub struct Heartbeat {
     pub commit_stats: Option<CommitReport>,
     /// Whether the node votes in `epoch`: it has a seat, and has checked with its peers that its
     /// consensus log lacks none of its own votes.
-    #[serde(default)]
-    pub voting: bool,
+    #[serde(rename = "voting", default)]
+    pub is_voting: bool,
     /// Why the node must never vote from this data directory. Absent if it may vote.
     #[serde(rename = "unfit", default, skip_serializing_if = "Option::is_none")]
-    pub unfit_reason: Option<Notice>,
+    pub unfit_to_vote_reason: Option<Notice>,
     /// The node has irreversibly stopped voting in this epoch and all earlier ones.
     #[serde(rename = "sealed", default, skip_serializing_if = "Option::is_none")]
     pub sealed_epoch: Option<Epoch>,
@@ -383,8 +387,8 @@ pub struct Heartbeat {
     #[serde(rename = "evidence", default, skip_serializing_if = "Vec::is_empty")]
     pub equivocation_evidence: Vec<EquivocationEvidence>,
     /// Number of pooled transactions that wait behind a nonce gap. Included in `tx_pool_size`.
-    #[serde(default)]
-    pub tx_pool_queued: usize,
+    #[serde(rename = "tx_pool_queued", default)]
+    pub nonce_gapped_tx_count: usize,
     /// Whether the data directory was deleted or replaced while the node was running.
     #[serde(rename = "data_lost", default)]
     pub is_data_directory_lost: bool,
@@ -474,11 +478,14 @@ pub struct HealthResponse {
     #[serde(rename = "counted")]
     pub counted_as_heartbeat: bool,
     /// State of the node, as the registry sees it.
-    pub state: NodeState,
+    #[serde(rename = "state")]
+    pub node_state: NodeState,
     /// Time of the node's last heartbeat, RFC 3339.
-    pub last_seen: String,
+    #[serde(rename = "last_seen")]
+    pub last_heartbeat_at: String,
     /// The newest epoch in force at the registry. It lets a node notice that it missed a record.
-    pub epoch: Epoch,
+    #[serde(rename = "epoch")]
+    pub registry_epoch: Epoch,
     /// Current role of the node.
     #[serde(default)]
     pub role: Role,
@@ -525,15 +532,18 @@ pub struct NodeStatus {
     /// Label of the node.
     pub id: NodeId,
     /// Host of the node's first libp2p address.
-    pub address: String,
+    #[serde(rename = "address")]
+    pub p2p_host: String,
     /// Port of the node's first libp2p address.
-    pub port: u16,
+    #[serde(rename = "port")]
+    pub p2p_port: u16,
     /// Whether the node is the current leader.
     pub is_leader: bool,
     /// Whether `state` is `healthy`.
     pub is_healthy: bool,
     /// Time of the node's last heartbeat, RFC 3339.
-    pub last_seen: String,
+    #[serde(rename = "last_seen")]
+    pub last_heartbeat_at: String,
     /// The last block height that the node reported.
     pub height: Height,
     /// Number of transactions in the node's pool.
@@ -579,7 +589,8 @@ pub struct NodeStatus {
     pub state_reason_data: Option<serde_json::Value>,
     /// Whether the node votes in the epoch in force: it reports that it does, and the other
     /// validators receive its votes.
-    pub voting: bool,
+    #[serde(rename = "voting")]
+    pub is_voting: bool,
     /// Progress of state sync, block sync or backfill, while one of them runs.
     #[serde(
         rename = "catching_up",
@@ -588,8 +599,8 @@ pub struct NodeStatus {
     )]
     pub catch_up_progress: Option<CatchUpProgress>,
     /// The node's use of CPU, memory and disk, as of its last heartbeat.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub resources: Option<NodeResourceUsage>,
+    #[serde(rename = "resources", default, skip_serializing_if = "Option::is_none")]
+    pub resource_usage: Option<NodeResourceUsage>,
     /// Seconds until the space for the node's data is used up, estimated from the trend of the last
     /// hours. Absent if the free space is not shrinking.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -598,8 +609,8 @@ pub struct NodeStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk_full_in_days: Option<u64>,
     /// The node holds every block from this height up to its head, as of its last heartbeat.
-    #[serde(default)]
-    pub oldest_block: Height,
+    #[serde(rename = "oldest_block", default)]
+    pub oldest_held_block: Height,
     /// Whether the node is designated to keep every block, so that other nodes may prune to their
     /// `DATA_BUDGET`.
     #[serde(rename = "full_copy", default)]
@@ -621,7 +632,8 @@ pub struct NodeStatus {
     #[serde(rename = "unreached", default, skip_serializing_if = "Vec::is_empty")]
     pub unreachable_validators: Vec<NodeId>,
     /// How often a node has been started on this data directory.
-    pub incarnation: u64,
+    #[serde(rename = "incarnation")]
+    pub node_start_count: u64,
     /// Version of the node's software.
     #[serde(rename = "version", deserialize_with = "crate::text::read")]
     pub software_version: String,
@@ -640,8 +652,8 @@ pub struct NodeStatus {
     /// The node's process, container or pod; `null` if the registry did not start the node.
     pub runtime: Option<RuntimeInfo>,
     /// Number of pooled transactions that wait behind a nonce gap. Included in `tx_pool_size`.
-    #[serde(default)]
-    pub tx_pool_queued: usize,
+    #[serde(rename = "tx_pool_queued", default)]
+    pub nonce_gapped_tx_count: usize,
     /// Whether gateways leave the node out, because its disk was rolled back or it has blocks that
     /// are not on the chain.
     #[serde(
@@ -660,13 +672,17 @@ pub struct StatusResponse {
     /// Number of nodes in the state `healthy`.
     pub healthy_nodes: usize,
     /// The lowest number of validators that the chain can be scaled to.
-    pub min_nodes: usize,
+    #[serde(rename = "min_nodes")]
+    pub min_validators: usize,
     /// The highest number of validators that the chain can be scaled to.
-    pub max_nodes: usize,
+    #[serde(rename = "max_nodes")]
+    pub max_validators: usize,
     /// Desired number of validators.
-    pub target_nodes: usize,
+    #[serde(rename = "target_nodes")]
+    pub target_validators: usize,
     /// Whether the healthy validators that vote form a quorum, and the chain is not halted.
-    pub consensus_possible: bool,
+    #[serde(rename = "consensus_possible")]
+    pub is_consensus_possible: bool,
     /// `min_nodes / 2 + 1`, as the original system computed it.
     #[serde(rename = "scale_threshold")]
     pub majority_of_min_nodes: usize,
@@ -760,17 +776,21 @@ pub struct StatusResponse {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub owners: Vec<OwnerStatus>,
     /// The latest upgrade, whether it is in progress or has ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub upgrade: Option<UpgradeStatus>,
+    #[serde(rename = "upgrade", default, skip_serializing_if = "Option::is_none")]
+    pub latest_upgrade: Option<UpgradeStatus>,
     /// The maintenance of a zone, until it has ended.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub maintenance: Option<MaintenanceStatus>,
+    #[serde(
+        rename = "maintenance",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub zone_maintenance: Option<MaintenanceStatus>,
     /// The registry's live replicas. Absent unless its store is in etcd.
     #[serde(rename = "replicas", default, skip_serializing_if = "Vec::is_empty")]
     pub registry_replicas: Vec<ReplicaStatus>,
     /// The newest verified backup that `axolotl backup` reported.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub backup: Option<BackupStatus>,
+    #[serde(rename = "backup", default, skip_serializing_if = "Option::is_none")]
+    pub newest_verified_backup: Option<BackupStatus>,
     /// State of the continuous backup. Absent if there is none.
     #[serde(rename = "archive", default, skip_serializing_if = "Option::is_none")]
     pub backup_archive: Option<ArchiveStatus>,
@@ -782,8 +802,8 @@ pub struct StatusResponse {
 impl StatusResponse {
     /// Returns whether the node is allowed to be down because its zone is under maintenance.
     pub fn is_under_maintenance(&self, node: &NodeId) -> bool {
-        let maintenance = self.maintenance.as_ref();
-        maintenance.is_some_and(|maintenance| maintenance.nodes.contains(node))
+        let maintenance = self.zone_maintenance.as_ref();
+        maintenance.is_some_and(|maintenance| maintenance.nodes_allowed_down.contains(node))
     }
 
     /// Returns whether the registry has just started, and does not know yet whether a quorum votes.
@@ -799,7 +819,8 @@ pub struct ReplicaStatus {
     /// The replica's `REPLICA_URL`.
     pub url: String,
     /// Whether this is the active replica. The others are standbys.
-    pub active: bool,
+    #[serde(rename = "active")]
+    pub is_active: bool,
 }
 
 /// Kind of an event in `GET /events`.

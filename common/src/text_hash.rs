@@ -33,7 +33,7 @@ pub struct HashedPrefix {
     sha256_state: [u32; 8],
     /// Total length of the complete blocks.
     #[serde(rename = "bytes")]
-    hashed_bytes: u64,
+    hashed_byte_count: u64,
     /// The bytes after the complete blocks, which are not hashed yet.
     #[serde(rename = "rest")]
     unhashed_tail: Vec<u8>,
@@ -42,7 +42,7 @@ pub struct HashedPrefix {
 impl HashedPrefix {
     /// Returns the length of the beginning, in bytes.
     pub fn length(&self) -> u64 {
-        self.hashed_bytes
+        self.hashed_byte_count
             .saturating_add(self.unhashed_tail.len() as u64)
     }
 
@@ -50,9 +50,9 @@ impl HashedPrefix {
     /// prefix's fields are inconsistent, which is possible because it may come from another
     /// machine.
     pub fn hash_with(&self, end: &[u8]) -> Option<Hash> {
-        let has_complete_blocks = self.hashed_bytes.is_multiple_of(BLOCK_BYTES as u64);
+        let has_complete_blocks = self.hashed_byte_count.is_multiple_of(BLOCK_BYTES as u64);
         // `finish` computes the length in bits, which must not overflow.
-        let has_valid_length = self.hashed_bytes < u64::MAX >> 4;
+        let has_valid_length = self.hashed_byte_count < u64::MAX >> 4;
         let is_rest_partial_block = self.unhashed_tail.len() < BLOCK_BYTES;
         if !(has_complete_blocks && has_valid_length && is_rest_partial_block) {
             return None;
@@ -72,7 +72,7 @@ impl Default for TextHasher {
     fn default() -> Self {
         Self(HashedPrefix {
             sha256_state: INITIAL_STATE,
-            hashed_bytes: 0,
+            hashed_byte_count: 0,
             unhashed_tail: Vec::with_capacity(BLOCK_BYTES),
         })
     }
@@ -109,7 +109,7 @@ impl TextHasher {
             let block = GenericArray::from_slice(block);
             compress256(&mut self.0.sha256_state, std::slice::from_ref(block));
         }
-        self.0.hashed_bytes += blocks.len() as u64;
+        self.0.hashed_byte_count += blocks.len() as u64;
     }
 
     /// Returns the text so far, in the form from which hashing can be continued.
@@ -121,7 +121,7 @@ impl TextHasher {
     pub fn finish(mut self) -> Hash {
         // The padding is the byte 0x80, zeros, and the length in 8 bytes (FIPS 180-4, 5.1.1). The
         // zeros make the padded text end on a block boundary.
-        let length_bits = 8 * (self.0.hashed_bytes + self.0.unhashed_tail.len() as u64);
+        let length_bits = 8 * (self.0.hashed_byte_count + self.0.unhashed_tail.len() as u64);
         let zero_bytes = (2 * BLOCK_BYTES - 9 - self.0.unhashed_tail.len()) % BLOCK_BYTES;
         let mut padding = vec![0; 1 + zero_bytes];
         padding[0] = 0x80;

@@ -47,14 +47,14 @@ impl TimelineAncestry {
         }
 
         let adopted_block = record
-            .handover
+            .lost_epoch_handover
             .as_ref()
             .filter(|handover| handover.finalizes_locked_base_block)
             .map(|handover| handover.base_block_hash);
         let first_height = if adopted_block.is_some() {
-            record.base_height
+            record.starts_after_height
         } else {
-            record.base_height.next()
+            record.starts_after_height.next()
         };
 
         self.0.push(Timeline {

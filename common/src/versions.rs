@@ -29,7 +29,8 @@ pub struct SupportedVersions {
     #[serde(rename = "protocol_to")]
     pub newest_protocol: u32,
     /// Format of the data directory.
-    pub data_format: u32,
+    #[serde(rename = "data_format")]
+    pub data_format_version: u32,
     /// Newest fork of Ethereum that the program can activate by a record.
     #[serde(rename = "fork", default)]
     pub newest_fork: Fork,
@@ -54,7 +55,7 @@ impl SupportedVersions {
         Self {
             oldest_protocol: PROTOCOL.0,
             newest_protocol: PROTOCOL.1,
-            data_format,
+            data_format_version: data_format,
             newest_fork: Fork::NEWEST,
             supports_owners: true,
             supports_owners_charter: true,
@@ -88,7 +89,7 @@ impl Default for SupportedVersions {
         Self {
             oldest_protocol: 1,
             newest_protocol: 1,
-            data_format: 1,
+            data_format_version: 1,
             newest_fork: Fork::PRAGUE,
             supports_owners: false,
             supports_owners_charter: false,

@@ -101,7 +101,7 @@ struct NodeSubmissions<'a> {
     /// `None` while no node can be called.
     node: Option<Arc<Node>>,
     /// Each transaction with its index in the run.
-    submissions: Vec<(usize, Submission<'a>)>,
+    indexed_submissions: Vec<(usize, Submission<'a>)>,
 }
 
 /// Groups the transactions of a run by the node that serves their sender.
@@ -124,10 +124,10 @@ fn split_by_node<'a>(relay: &'a Relay, run: &'a [ClientCall]) -> Vec<NodeSubmiss
         let has_same_node =
             |share: &&mut NodeSubmissions<'a>| share.node.as_ref().map(Arc::as_ptr) == node_ptr;
         match shares.iter_mut().find(has_same_node) {
-            Some(share) => share.submissions.push((index, submission)),
+            Some(share) => share.indexed_submissions.push((index, submission)),
             None => shares.push(NodeSubmissions {
                 node,
-                submissions: vec![(index, submission)],
+                indexed_submissions: vec![(index, submission)],
             }),
         }
     }
@@ -147,7 +147,7 @@ impl<'a> NodeSubmissions<'a> {
     ) -> (Vec<(usize, Reply)>, Vec<RefusedAsFull<'a>>) {
         let mut senders = BTreeSet::new();
         let mut calls = Vec::new();
-        for (_, submission) in &self.submissions {
+        for (_, submission) in &self.indexed_submissions {
             senders.insert(submission.transaction.sender);
             calls.push(submission.raw_json.clone());
         }
@@ -163,7 +163,7 @@ impl<'a> NodeSubmissions<'a> {
         let mut replies = Vec::new();
         let mut to_retry = Vec::new();
         let mut refused_as_full = Vec::new();
-        for (index, submission) in self.submissions {
+        for (index, submission) in self.indexed_submissions {
             match outcomes.next() {
                 Some(Ok(reply)) if is_send_left_to_others(&reply) => {
                     to_retry.push((index, submission, is_unconfirmed(&reply)));
@@ -172,7 +172,7 @@ impl<'a> NodeSubmissions<'a> {
                     let relayed = RelayOutcome {
                         reply,
                         answering_node: self.node.clone(),
-                        may_have_arrived: false,
+                        earlier_attempt_may_have_arrived: false,
                     };
                     if is_full(&relayed.reply) {
                         refused_as_full.push((index, submission, relayed));

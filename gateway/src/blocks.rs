@@ -46,7 +46,7 @@ pub(crate) struct Header {
 #[derive(Default)]
 struct HeaderCache {
     /// The head for which the cached headers are valid.
-    head: HeadMark,
+    valid_for_head: HeadMark,
     by_height: BTreeMap<u64, Arc<OnceCell<Arc<Header>>>>,
 }
 
@@ -96,7 +96,7 @@ impl BlockReader {
 
             let poll = request("1", "eth_blockNumber", &json!([]));
             let reply = timeout(HEAD_TIMEOUT, self.relay.call(node, &poll, &next_head)).await;
-            let head = reply.ok().and_then(|reply| reply.ok()?.head);
+            let head = reply.ok().and_then(|reply| reply.ok()?.head_when_answered);
             if let Some(head) = head {
                 self.relay.nodes.record_answer_head(node, head);
             }
@@ -124,7 +124,7 @@ impl BlockReader {
         let cell = {
             let mut headers = self.headers.lock();
             let head = self.relay.nodes.shown();
-            let previous_head = std::mem::replace(&mut headers.head, head);
+            let previous_head = std::mem::replace(&mut headers.valid_for_head, head);
             if !head.extends(&previous_head) {
                 headers.by_height.clear();
             }

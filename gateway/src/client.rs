@@ -70,11 +70,11 @@ struct NodeStatus {
     syncing: bool,
     #[serde(default)]
     oldest_block: Height,
-    #[serde(default)]
-    origin: Origin,
+    #[serde(rename = "origin", default)]
+    genesis_height: Origin,
     /// Nodes of earlier releases omit this field, and count as ready.
-    #[serde(default = "yes")]
-    ready: bool,
+    #[serde(rename = "ready", default = "yes")]
+    is_ready_for_transactions: bool,
 }
 
 fn yes() -> bool {
@@ -220,8 +220,8 @@ pub(crate) struct GatewayHttpClient {
     /// Set from disk, or by the first node that answers.
     genesis_hash: OnceLock<Hash>,
     chain_id: OnceLock<u64>,
-    is_development: OnceLock<bool>,
-    origin: OnceLock<Origin>,
+    is_development_chain: OnceLock<bool>,
+    genesis_height: OnceLock<Origin>,
 }
 
 impl GatewayHttpClient {
@@ -245,8 +245,8 @@ impl GatewayHttpClient {
             node_token,
             genesis_hash: genesis.map(OnceLock::from).unwrap_or_default(),
             chain_id: OnceLock::new(),
-            is_development: OnceLock::new(),
-            origin: OnceLock::new(),
+            is_development_chain: OnceLock::new(),
+            genesis_height: OnceLock::new(),
         })
     }
 
@@ -262,18 +262,18 @@ impl GatewayHttpClient {
 
     /// Returns whether a node has shown that this is a development chain.
     pub(crate) fn is_development(&self) -> bool {
-        self.is_development.get() == Some(&true)
+        self.is_development_chain.get() == Some(&true)
     }
 
     /// Returns the height at which the chain begins, once a node has answered.
     pub(crate) fn origin(&self) -> Option<Origin> {
-        self.origin.get().copied()
+        self.genesis_height.get().copied()
     }
 
     /// Records the ID and origin of a chain whose node is not probed for them.
     pub(crate) fn set_chain(&self, chain_id: u64, origin: Origin) {
         self.chain_id.get_or_init(|| chain_id);
-        self.origin.get_or_init(|| origin);
+        self.genesis_height.get_or_init(|| origin);
     }
 
     fn post(&self, address: &str, body: Bytes) -> RequestBuilder {
@@ -363,7 +363,7 @@ impl GatewayHttpClient {
             () = node.lost() => return Err(NoAnswerReason::Lost),
         };
 
-        if let Some((head, genesis)) = reply.head.zip(self.genesis())
+        if let Some((head, genesis)) = reply.head_when_answered.zip(self.genesis())
             && !head.is_of_chain(&genesis)
         {
             return Err(NoAnswerReason::OtherChain);
@@ -460,17 +460,17 @@ impl GatewayHttpClient {
 
             if let Some(id) = status.chain_id {
                 self.chain_id.get_or_init(|| id);
-                self.is_development
+                self.is_development_chain
                     .get_or_init(|| is_development_chain(Some(id), status.development_mode));
             }
-            self.origin.get_or_init(|| status.origin);
+            self.genesis_height.get_or_init(|| status.genesis_height);
 
-            node.lanes.set_open(lanes);
-            node.set_oldest_height(status.oldest_block, status.origin);
+            node.read_lanes.set_open(lanes);
+            node.set_oldest_height(status.oldest_block, status.genesis_height);
             return NodeProbeResult::Synced {
                 address: address.clone(),
                 head: HeadMark::new(&genesis, status.epoch, status.height),
-                is_ready: status.ready,
+                is_ready: status.is_ready_for_transactions,
             };
         }
         outcome
@@ -498,9 +498,9 @@ impl GatewayHttpClient {
             let expected_peer_id = node.endpoints.peer_id.as_ref();
             let is_same_node = expected_peer_id.is_none_or(|peer_id| *peer_id == status.peer_id)
                 && status.genesis_hash == Some(genesis);
-            let is_usable = is_same_node && status.ready && !status.syncing;
+            let is_usable = is_same_node && status.is_ready_for_transactions && !status.syncing;
             if is_usable {
-                node.set_oldest_height(status.oldest_block, status.origin);
+                node.set_oldest_height(status.oldest_block, status.genesis_height);
                 node.note_head(HeadMark::new(&genesis, status.epoch, status.height));
             }
             is_usable

@@ -72,21 +72,23 @@ pub struct GatewayArgs {
     pub registry_url: Option<RegistryUrls>,
     /// Comma-separated JSON-RPC URLs of nodes, for use without a registry.
     #[arg(
-        long,
+        long = "nodes",
         env = "GATEWAY_NODES",
         value_delimiter = ',',
         value_name = "URLS"
     )]
-    #[arg(add = UnusedByLauncherMark::WIRING)]
-    pub nodes: Vec<String>,
+    #[arg(id = "nodes", add = UnusedByLauncherMark::WIRING)]
+    pub node_urls: Vec<String>,
     /// Where the blocks before the genesis are: the directory of `axolotl genesis import --history`, or the JSON-RPC URL of a
     /// gateway that has it, or of a frozen node of the old chain.
-    #[arg(long, env = "HISTORY_URL", value_name = "URL", add = SecretMark)]
+    #[arg(long = "history-url", env = "HISTORY_URL", value_name = "URL", add = SecretMark)]
     #[arg(value_parser = value::expecting(HistoryUrl::EXPECTED, HistoryUrl::parse))]
-    pub history_url: Option<HistoryUrl>,
+    #[arg(id = "history_url")]
+    pub old_chain_history_url: Option<HistoryUrl>,
     /// HTTP proxy for calls to HISTORY_URL, such as http://NAME:PASSWORD@proxy:3128. No other traffic uses it.
-    #[arg(long, env = "OUTBOUND_PROXY", value_name = "URL", add = SecretMark)]
-    pub outbound_proxy: Option<ProxyUrl>,
+    #[arg(long = "outbound-proxy", env = "OUTBOUND_PROXY", value_name = "URL", add = SecretMark)]
+    #[arg(id = "outbound_proxy")]
+    pub history_outbound_proxy: Option<ProxyUrl>,
     /// Hosts, domains and networks that are reached without OUTBOUND_PROXY, comma-separated.
     #[arg(long, env = "NO_PROXY", value_name = "HOSTS")]
     pub no_proxy: Option<String>,
@@ -100,9 +102,14 @@ pub struct GatewayArgs {
     #[arg(value_parser = value::within("a whole number", 1..=u16::MAX))]
     pub rpc_max_answer_mib: u16,
     /// Maximum number of logs in a response with data from HISTORY_URL; if unset, limited only by RPC_MAX_ANSWER_MIB.
-    #[arg(long, env = "RPC_MAX_LOGS", value_name = "COUNT")]
+    #[arg(
+        id = "rpc_max_logs",
+        long = "rpc-max-logs",
+        env = "RPC_MAX_LOGS",
+        value_name = "COUNT"
+    )]
     #[arg(value_parser = value::at_least(1_usize))]
-    pub rpc_max_logs: Option<usize>,
+    pub max_history_logs: Option<usize>,
     /// Directory in which the gateway keeps its chain's genesis hash and node list across restarts; unset: in memory only.
     #[arg(long, env = "GATEWAY_DATA_DIR", value_name = "DIR")]
     #[arg(add = UnusedByLauncherMark::DIRECTORY, add = HelmValueMark(""))]
@@ -113,17 +120,22 @@ pub struct GatewayArgs {
     pub rpc_cors: AllowedOrigins,
     /// File with the token that clients must send as `Authorization: Bearer …`, or with lines of `NAME SECRET METHODS`; if
     /// unset, no token is required. Reloaded without a restart.
-    #[arg(long = "token-file", env = "GATEWAY_TOKEN_FILE", value_name = "FILE")]
+    #[arg(
+        id = "token",
+        long = "token-file",
+        env = "GATEWAY_TOKEN_FILE",
+        value_name = "FILE"
+    )]
     #[arg(add = InputFileMark::Reloaded, add = SecurityMark, add = NonEmptyMark)]
-    pub token: Option<PathBuf>,
+    pub client_token_file: Option<PathBuf>,
     /// File with the secret for JSON Web Tokens (HS256, 32 bytes in hex), which the gateway then also accepts.
     #[arg(
         long = "jwt-secret-file",
         env = "GATEWAY_JWT_SECRET_FILE",
         value_name = "FILE"
     )]
-    #[arg(add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
-    pub jwt_secret: Option<PathBuf>,
+    #[arg(id = "jwt_secret", add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
+    pub jwt_secret_file: Option<PathBuf>,
     /// File with the public key (PEM) or the JWKS of an outside issuer, whose JSON Web Tokens (RS256, ES256) the gateway
     /// then also accepts, for the methods in their claim `permissions`. Reloaded without a restart.
     #[arg(long, env = "GATEWAY_JWT_PUBLIC_KEY_FILE", value_name = "FILE")]
@@ -137,30 +149,31 @@ pub struct GatewayArgs {
     pub jwt_audience: Option<String>,
     /// Allowed methods, comma-separated: full names, prefixes such as `eth_`, `read`, or `*` for all.
     #[arg(
-        long,
+        long = "methods",
         env = "GATEWAY_METHODS",
         default_value = "*",
         value_name = "METHODS"
     )]
-    #[arg(add = SecurityMark)]
-    pub methods: AllowedMethods,
+    #[arg(id = "methods", add = SecurityMark)]
+    pub allowed_methods: AllowedMethods,
     /// File with the nodes' JSON-RPC token; of several, the first that allows `*` is sent. Reloaded without a restart.
     #[arg(long = "node-token-file", env = "RPC_TOKEN_FILE", value_name = "FILE")]
-    #[arg(add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
-    pub node_token: Option<PathBuf>,
+    #[arg(id = "node_token", add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
+    pub node_token_file: Option<PathBuf>,
     /// File with the registry's read token.
-    #[arg(long, env = "READ_TOKEN_FILE", value_name = "FILE", add = InputFileMark::File, add = SecurityMark)]
-    pub read_token_file: Option<PathBuf>,
+    #[arg(long = "read-token-file", env = "READ_TOKEN_FILE", value_name = "FILE", add = InputFileMark::File, add = SecurityMark)]
+    #[arg(id = "read_token_file")]
+    pub registry_read_token_file: Option<PathBuf>,
     /// How long clients cache a nonce (ethers does for 250ms). Their receipts are held back until it has expired. With
     /// `0s`, receipts are neither held back nor waited for.
     #[arg(
-        long,
+        long = "receipt-delay",
         env = "RECEIPT_DELAY",
         default_value = "250ms",
         value_name = "TIME"
     )]
-    #[arg(value_parser = value::time(Duration::ZERO..=MAX_RECEIPT_DELAY))]
-    pub receipt_delay: Duration,
+    #[arg(id = "receipt_delay", value_parser = value::time(Duration::ZERO..=MAX_RECEIPT_DELAY))]
+    pub client_nonce_cache_ttl: Duration,
     /// Answer a send only when its transaction is final, so that the next read shows it: `true` or `false`. One that cannot
     /// be mined yet is answered at once, and any other after 30s at most.
     #[arg(
@@ -183,9 +196,14 @@ pub struct GatewayArgs {
     pub dev_accounts: DevAccountsMode,
     /// Time for which the gateway goes on serving after SIGTERM, until load balancers have dropped it [default: 5s as the first
     /// process of a Kubernetes container, and otherwise 0s].
-    #[arg(long, env = "GATEWAY_STOP_DELAY", value_name = "TIME")]
+    #[arg(
+        id = "stop_delay",
+        long = "stop-delay",
+        env = "GATEWAY_STOP_DELAY",
+        value_name = "TIME"
+    )]
     #[arg(value_parser = value::time(Duration::ZERO..=MAX_STOP_DELAY))]
-    pub stop_delay: Option<Duration>,
+    pub serve_after_sigterm_for: Option<Duration>,
     /// TLS certificate file (PEM, followed by any intermediates); enables HTTPS. Reloaded without a restart.
     #[arg(long, env = "TLS_CERT_FILE", value_name = "FILE", add = InputFileMark::Reloaded, add = SecurityMark)]
     pub tls_cert_file: Option<PathBuf>,
@@ -193,15 +211,21 @@ pub struct GatewayArgs {
     #[arg(long, env = "TLS_KEY_FILE", value_name = "FILE", add = InputFileMark::Reloaded, add = SecurityMark)]
     pub tls_key_file: Option<PathBuf>,
     /// CA bundle (PEM) for HTTPS connections to the registry and nodes [default: the system's CAs]. Reloaded without a restart.
-    #[arg(long, env = "CA_FILE", value_name = "FILE", add = InputFileMark::Reloaded, add = SecurityMark)]
-    pub ca: Option<PathBuf>,
+    #[arg(long = "ca", env = "CA_FILE", value_name = "FILE", add = InputFileMark::Reloaded, add = SecurityMark)]
+    #[arg(id = "ca")]
+    pub ca_bundle_file: Option<PathBuf>,
     /// Log format: `text` or `json`.
     #[arg(long, env = "LOG_FORMAT", default_value = "text", value_name = "FORM")]
     pub log_format: LogFormat,
     /// Log filter, such as `info` or `axolotl_gateway=debug`.
-    #[arg(long, env = "RUST_LOG", default_value = "info", value_name = "FILTER")]
-    #[arg(value_parser = parse_filter)]
-    pub log: String,
+    #[arg(
+        long = "log",
+        env = "RUST_LOG",
+        default_value = "info",
+        value_name = "FILTER"
+    )]
+    #[arg(id = "log", value_parser = parse_filter)]
+    pub log_filter: String,
 }
 
 /// A Kubernetes Service keeps sending connections to a pod for a moment after the pod's SIGTERM.
@@ -284,16 +308,16 @@ pub(crate) struct HistoryConfig {
 pub struct GatewayConfig {
     pub(crate) listen_address: SocketAddr,
     /// The registry, if one is to be asked.
-    pub(crate) registry: Option<RegistryUrls>,
+    pub(crate) registry_urls: Option<RegistryUrls>,
     pub(crate) node_urls: Vec<String>,
-    pub(crate) history: Option<HistoryConfig>,
+    pub(crate) old_chain_history: Option<HistoryConfig>,
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) rpc_cors: AllowedOrigins,
     pub(crate) access: RpcAccess,
     pub(crate) node_token: Option<TokenFile>,
     /// The file is read at each use, because the registry may create it later.
-    pub(crate) read_token_file: Option<PathBuf>,
-    pub(crate) receipt_delay: Duration,
+    pub(crate) registry_read_token_file: Option<PathBuf>,
+    pub(crate) client_nonce_cache_ttl: Duration,
     pub(crate) waits_for_finality: bool,
     pub(crate) dev_accounts: DevAccountsMode,
     pub(crate) tls: Option<ServerTls>,
@@ -301,7 +325,7 @@ pub struct GatewayConfig {
     pub(crate) log_format: LogFormat,
     pub(crate) log_filter: String,
     /// How long the gateway goes on serving after it was asked to stop.
-    pub(crate) stop_delay: Duration,
+    pub(crate) serve_after_sigterm_for: Duration,
 }
 
 impl GatewayConfig {
@@ -340,7 +364,7 @@ impl Service for GatewayArgs {
     fn warnings(config: &GatewayConfig) -> Vec<String> {
         let republishing = config.republishing().map(|warning| warning.to_string());
         let history = config
-            .history
+            .old_chain_history
             .as_ref()
             .and_then(|history| history.url.warning());
         republishing.into_iter().chain(history).collect()
@@ -354,11 +378,11 @@ impl Service for GatewayArgs {
         let default_registry = DEFAULT_REGISTRY_URL
             .parse()
             .ok()
-            .filter(|_| self.nodes.is_empty());
+            .filter(|_| self.node_urls.is_empty());
 
         // Drop invalid URLs, of which the check of the settings warns. One mistyped node must not
         // stop a gateway that has other nodes.
-        let mut nodes = self.nodes;
+        let mut nodes = self.node_urls;
         nodes.retain(|url| http_url::parse(url).is_some());
         let registry = self.registry_url.or(default_registry);
         if nodes.is_empty() && registry.is_none() {
@@ -368,10 +392,14 @@ impl Service for GatewayArgs {
         }
 
         let tls = ServerTls::from_settings(self.tls_cert_file, self.tls_key_file);
-        let trust = self.ca.map_or(Ok(TlsTrust::System), |file| {
+        let trust = self.ca_bundle_file.map_or(Ok(TlsTrust::System), |file| {
             TlsTrust::from_file_reloading(file, ca_hash_in)
         });
-        if let Some(file) = self.read_token_file.as_deref().filter(|file| is_pipe(file)) {
+        if let Some(file) = self
+            .registry_read_token_file
+            .as_deref()
+            .filter(|file| is_pipe(file))
+        {
             faults.invalid(
                 "READ_TOKEN_FILE",
                 file.display(),
@@ -390,35 +418,39 @@ impl Service for GatewayArgs {
 
         Some(GatewayConfig {
             listen_address: SocketAddr::new(self.bind_addr, self.port),
-            registry,
+            registry_urls: registry,
             node_urls: nodes,
-            history: self.history_url.map(|url| HistoryConfig {
+            old_chain_history: self.old_chain_history_url.map(|url| HistoryConfig {
                 url,
-                outbound_proxy: ProxySettings::new(self.outbound_proxy, self.no_proxy.as_deref())
-                    .with_environment(|name| sources.variable(name).is_some()),
+                outbound_proxy: ProxySettings::new(
+                    self.history_outbound_proxy,
+                    self.no_proxy.as_deref(),
+                )
+                .with_environment(|name| sources.variable(name).is_some()),
                 max_answer_bytes: usize::from(self.rpc_max_answer_mib) << 20,
-                max_logs: self.rpc_max_logs.unwrap_or(usize::MAX),
+                max_logs: self.max_history_logs.unwrap_or(usize::MAX),
             }),
             data_dir: self.data_dir,
             rpc_cors: self.rpc_cors,
             access: RpcAccess {
                 token_file: faults.load(
                     "GATEWAY_TOKEN_FILE",
-                    self.token.as_deref(),
+                    self.client_token_file.as_deref(),
                     TokenFile::open,
                 ),
-                jwt_secret: faults.content("GATEWAY_JWT_SECRET_FILE", self.jwt_secret.as_deref()),
+                jwt_secret: faults
+                    .content("GATEWAY_JWT_SECRET_FILE", self.jwt_secret_file.as_deref()),
                 jwt_issuer: faults.load("GATEWAY_JWT_PUBLIC_KEY_FILE", key_file, |file| {
                     JwtIssuer::open(file, expected_claims)
                 }),
-                allowed_methods: self.methods,
-                refusals: RefusalRecorder::default(),
+                allowed_methods: self.allowed_methods,
+                refusal_recorder: RefusalRecorder::default(),
             },
             node_token: self
-                .node_token
+                .node_token_file
                 .and_then(|path| load_node_token(&path, faults)),
-            read_token_file: self.read_token_file,
-            receipt_delay: self.receipt_delay,
+            registry_read_token_file: self.registry_read_token_file,
+            client_nonce_cache_ttl: self.client_nonce_cache_ttl,
             waits_for_finality: self.wait_for_finality,
             dev_accounts: self.dev_accounts,
             tls: faults
@@ -426,9 +458,9 @@ impl Service for GatewayArgs {
                 .flatten(),
             tls_trust: faults.check_transient("CA_FILE", trust)?,
             log_format: self.log_format,
-            log_filter: self.log,
-            stop_delay: self
-                .stop_delay
+            log_filter: self.log_filter,
+            serve_after_sigterm_for: self
+                .serve_after_sigterm_for
                 .unwrap_or_else(|| default_stop_delay(sources)),
         })
     }

@@ -98,9 +98,9 @@ fn signature(signed: alloy_signer::Result<Signature>) -> Result<Value, Refused> 
 
 /// Signs for the accounts on behalf of one request.
 pub(crate) struct DevAccountSigner<'a> {
-    pub(crate) accounts: &'a DevWallet,
+    pub(crate) wallet: &'a DevWallet,
     pub(crate) relay: &'a Relay,
-    pub(crate) finality: Option<&'a FinalityWait>,
+    pub(crate) finality_wait: Option<&'a FinalityWait>,
 }
 
 impl DevAccountSigner<'_> {
@@ -128,7 +128,7 @@ impl DevAccountSigner<'_> {
             "eth_sign" => {
                 let (address, message): (Address, Bytes) =
                     call.params().map_err(Refused::invalid)?;
-                let account = self.accounts.get(&address)?;
+                let account = self.wallet.get(&address)?;
                 signature(account.signer.sign_message_sync(&message))
             }
             "personal_sign" => {
@@ -138,24 +138,24 @@ impl DevAccountSigner<'_> {
                     .map(|(message, address, _password)| (message, address))
                     .or_else(|_| call.params())
                     .map_err(Refused::invalid)?;
-                let account = self.accounts.get(&address)?;
+                let account = self.wallet.get(&address)?;
                 signature(account.signer.sign_message_sync(&message))
             }
             "eth_signTypedData" | "eth_signTypedData_v4" => {
                 let (address, hash) = typed_data::read(call)?;
-                let account = self.accounts.get(&address)?;
+                let account = self.wallet.get(&address)?;
                 signature(account.signer.sign_hash_sync(&hash))
             }
             "eth_signTransaction" => {
                 let (transaction,): (TransactionRequest,) =
                     call.params().map_err(Refused::invalid)?;
                 let (address, transaction) = self.complete(transaction).await?;
-                let tx = sign_transaction(self.accounts.get(&address)?, transaction)?;
+                let tx = sign_transaction(self.wallet.get(&address)?, transaction)?;
                 Ok(json!({ "raw": Bytes::from(tx.encoded_2718()), "tx": tx }))
             }
             _ => {
                 // Any other method, such as `eth_accounts`, lists the accounts.
-                let accounts = self.accounts.all();
+                let accounts = self.wallet.all();
                 Ok(accounts
                     .iter()
                     .map(|account| json!(account.signer.address()))
@@ -171,7 +171,7 @@ impl DevAccountSigner<'_> {
         ticket: Option<&InFlightTicket>,
     ) -> Reply {
         let sender = transaction.from.unwrap_or_default();
-        let account = match self.accounts.get(&sender) {
+        let account = match self.wallet.get(&sender) {
             Ok(account) => account,
             Err(refused) => return Reply::refused(id, &refused),
         };
@@ -200,7 +200,7 @@ impl DevAccountSigner<'_> {
         let mut reply = submission.send(&self.relay.nodes.shown(), false).await;
         drop(send_guard);
 
-        if let Some(finality) = self.finality {
+        if let Some(finality) = self.finality_wait {
             finality
                 .hold_back(self.relay, vec![(&sent, &mut reply)])
                 .await;
@@ -289,14 +289,14 @@ impl DevAccountSigner<'_> {
     /// # Errors
     /// The HTTP status and the message, if the rate limit is reached or the transfer fails.
     pub(crate) async fn pay_from_faucet(&self, address: Address) -> Result<Value, (u16, String)> {
-        if !self.accounts.may_give(Instant::now()) {
+        if !self.wallet.may_give(Instant::now()) {
             let text = format!(
                 "the faucet is limited to {FAUCET_CALLS} requests per minute; try again later"
             );
             return Err((429, text));
         }
 
-        let payer = &self.accounts.all()[FAUCET_ACCOUNT];
+        let payer = &self.wallet.all()[FAUCET_ACCOUNT];
         let transaction = TransactionRequest::default()
             .from(payer.signer.address())
             .to(address)
@@ -355,7 +355,7 @@ mod tests {
     fn each_keyless_deployers_first_transaction_yields_its_well_known_contract_address() {
         for known in axolotl_common::genesis::KEYLESS_DEPLOYMENTS {
             let sender: Address = known.sender.parse().unwrap();
-            assert_eq!(format!("{:#x}", sender.create(0)), known.contract);
+            assert_eq!(format!("{:#x}", sender.create(0)), known.contract_address);
         }
     }
 

@@ -61,23 +61,23 @@ pub struct EmbeddedConfig {
     /// The chain's ID.
     pub chain_id: u64,
     /// The height at which the chain begins.
-    pub origin: Origin,
+    pub genesis_height: Origin,
     /// The allowed methods. The follower has already admitted each client.
     pub access: RpcAccess,
     /// The allowed web pages.
     pub cors_origins: AllowedOrigins,
     /// How long clients cache a nonce.
-    pub receipt_delay: Duration,
+    pub client_nonce_cache_ttl: Duration,
     /// Whether a send is answered only when its transaction is final.
     pub waits_for_finality: bool,
     /// The node of the old chain, if the operator has named one.
-    pub history_url: Option<HistoryUrl>,
+    pub old_chain_history_url: Option<HistoryUrl>,
     /// The CAs that are trusted for the old node, in addition to the system's.
     pub history_tls_trust: TlsTrust,
     /// The proxy on the way to the old node.
     pub history_proxy: ProxySettings,
-    /// The upstreams, which are asked for old history if `history_url` is not set.
-    pub upstreams: OldEndpoints,
+    /// The upstreams, which are asked for old history if `old_chain_history_url` is not set.
+    pub fallback_history_upstreams: OldEndpoints,
     /// Largest answer with old history, in bytes.
     pub max_history_answer_bytes: usize,
     /// Most logs in an answer with old history.
@@ -95,7 +95,7 @@ pub struct EmbeddedRequest<'a> {
     /// The headers of an HTTP request; `None` for a WebSocket message.
     pub headers: Option<&'a HeaderMap>,
     /// The client's address, and those for which it claims to forward.
-    pub client: ClientPath,
+    pub client_address_chain: ClientPath,
     /// The rights of the client's token.
     pub grant: &'a AccessGrant,
     /// The follower's node, which attributes each call that it gets to this client.
@@ -123,7 +123,7 @@ impl EmbeddedGateway {
             None,
             Some(config.genesis_hash),
         )?;
-        client.set_chain(config.chain_id, config.origin);
+        client.set_chain(config.chain_id, config.genesis_height);
         let relay = Relay::over_local(client, config.metrics.clone().into(), node);
         add_local_node(&relay);
 
@@ -132,10 +132,10 @@ impl EmbeddedGateway {
             relay,
             GatewayParts {
                 // The follower's own status has this warning.
-                private_chain_exposure: None,
+                private_chain_exposure_warning: None,
                 cors_origins: config.cors_origins,
                 access: config.access,
-                receipt_delay: config.receipt_delay,
+                client_nonce_cache_ttl: config.client_nonce_cache_ttl,
                 waits_for_finality: config.waits_for_finality,
                 dev_accounts_mode: DevAccountsMode::Never,
                 connections,
@@ -145,7 +145,7 @@ impl EmbeddedGateway {
 
         // Monitor the old history only if `HISTORY_URL` names its source. An upstream is not a
         // frozen node, and most upstreams have no old history, which is not a fault.
-        let monitored = config.history_url.and(gateway.history.clone());
+        let monitored = config.old_chain_history_url.and(gateway.history.clone());
         let relay = gateway.relay.clone();
         tokio::spawn(report_warnings(relay, monitored, config.certificate_expiry));
 
@@ -155,7 +155,7 @@ impl EmbeddedGateway {
     /// Returns the answer to a body; `None` if the node is to answer it alone.
     pub fn answer(&self, request: EmbeddedRequest<'_>) -> Option<BoxFuture<'static, Response>> {
         let caller = Caller {
-            client: request.client,
+            client_address_chain: request.client_address_chain,
             subscriber: None,
             may_cache_nonces: request.headers.is_none_or(may_cache_nonces),
             grant: request.grant.clone(),
@@ -249,7 +249,7 @@ fn old_history(
     let max_answer_bytes = config.max_history_answer_bytes;
     let max_logs = config.max_history_logs;
 
-    if let Some(url) = config.history_url.clone() {
+    if let Some(url) = config.old_chain_history_url.clone() {
         let history_config = HistoryConfig {
             outbound_proxy: config.history_proxy.clone(),
             url,
@@ -264,10 +264,10 @@ fn old_history(
         .map(Some);
     }
 
-    let upstreams = Arc::clone(&config.upstreams);
+    let upstreams = Arc::clone(&config.fallback_history_upstreams);
     let of_upstreams =
         || OldChainHistory::of_upstreams(upstreams, max_answer_bytes, max_logs, connections);
-    Ok((!config.origin.is_zero()).then(of_upstreams))
+    Ok((!config.genesis_height.is_zero()).then(of_upstreams))
 }
 
 /// Logs and counts the warnings about the old node and the certificate.

@@ -23,12 +23,14 @@ const TRANSIENT_REASONS: [&str; 2] = ["next_in_line", "slow_execution"];
 
 /// Waits for accepted transactions.
 pub(crate) struct FinalityWait {
-    blocks: Arc<BlockReader>,
+    block_reader: Arc<BlockReader>,
 }
 
 impl FinalityWait {
     pub(crate) fn new(blocks: Arc<BlockReader>) -> Self {
-        Self { blocks }
+        Self {
+            block_reader: blocks,
+        }
     }
 
     /// Waits for each accepted transaction, and then stamps its reply with the newest head.
@@ -42,7 +44,7 @@ impl FinalityWait {
         for (sent, reply) in sends {
             if reply.status.is_success() && reply.refusal().is_none() {
                 let _ = timeout_at(deadline, self.wait_for(relay, sent)).await;
-                reply.head = Some(relay.nodes.shown());
+                reply.head_when_answered = Some(relay.nodes.shown());
             }
         }
     }
@@ -50,7 +52,7 @@ impl FinalityWait {
     /// Returns once a block has used the transaction's nonce, or none will soon.
     async fn wait_for(&self, relay: &Relay, sent: &TransactionIdentity) {
         // Subscribe before the first read, so that no block is missed.
-        let mut heads = self.blocks.follow_head();
+        let mut heads = self.block_reader.follow_head();
 
         loop {
             heads.mark_unchanged();

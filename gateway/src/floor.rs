@@ -31,52 +31,60 @@ const FORMERLY_STATED: &str = "(registry)";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KnownFloor {
     /// What the registry last stated.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    stated: Option<HistoryFloor>,
+    #[serde(rename = "stated", default, skip_serializing_if = "Option::is_none")]
+    stated_by_registry: Option<HistoryFloor>,
     /// The oldest block of each node, by name. Empty while the registry states the floor.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    seen: BTreeMap<String, Height>,
+    #[serde(rename = "seen", default, skip_serializing_if = "BTreeMap::is_empty")]
+    oldest_block_by_node: BTreeMap<String, Height>,
 }
 
 impl KnownFloor {
     /// Returns the floor; `None` before the registry or a node has answered.
     pub(crate) fn get(&self) -> Option<HistoryFloor> {
-        let lowest_seen = self.seen.values().min().map(|oldest| HistoryFloor {
-            oldest_block: *oldest,
-            blocks_kept_below_head: None,
-        });
-        self.stated.or(lowest_seen)
+        let lowest_seen = self
+            .oldest_block_by_node
+            .values()
+            .min()
+            .map(|oldest| HistoryFloor {
+                oldest_block: *oldest,
+                blocks_kept_below_head: None,
+            });
+        self.stated_by_registry.or(lowest_seen)
     }
 
     /// Forgets all but these nodes, which the operator has named to a gateway without a registry.
     pub(crate) fn restrict_to(&mut self, named: &[NodeEndpoints]) {
-        self.stated = None;
-        self.seen
+        self.stated_by_registry = None;
+        self.oldest_block_by_node
             .retain(|name, _| named.iter().any(|endpoints| endpoints.name == *name));
     }
 
     /// Records the floor that the registry of this chain states, or that it states none.
     pub(crate) fn follow_registry(&mut self, stated: Option<HistoryFloor>) {
-        let previous = std::mem::replace(&mut self.stated, stated);
+        let previous = std::mem::replace(&mut self.stated_by_registry, stated);
         let previous_fixed_floor = previous.filter(|floor| floor.blocks_kept_below_head.is_none());
 
         if stated.is_some() {
-            self.seen.clear();
+            self.oldest_block_by_node.clear();
         } else if let Some(floor) = previous_fixed_floor {
             // The registry was rolled back. Keep its floor, because the node with the full history
             // may be down.
-            self.seen
+            self.oldest_block_by_node
                 .insert(FORMERLY_STATED.to_owned(), floor.oldest_block);
         }
     }
 
     /// Records the oldest blocks of the nodes that answer, unless the registry states the floor.
     pub(crate) async fn follow_nodes(&mut self, relay: &Relay) {
-        let Some(origin) = relay.client.origin().filter(|_| self.stated.is_none()) else {
+        let Some(origin) = relay
+            .client
+            .origin()
+            .filter(|_| self.stated_by_registry.is_none())
+        else {
             return;
         };
 
-        let seen = &self.seen;
+        let seen = &self.oldest_block_by_node;
         let reads = relay.nodes.callable().into_iter().map(|node| async move {
             let oldest = node.oldest();
             let has_risen = seen
@@ -88,7 +96,8 @@ impl KnownFloor {
             may_record.then(|| (node.endpoints.name.clone(), oldest))
         });
         let oldest_blocks = join_all(reads).await;
-        self.seen.extend(oldest_blocks.into_iter().flatten());
+        self.oldest_block_by_node
+            .extend(oldest_blocks.into_iter().flatten());
 
         self.forget_unlisted(&relay.nodes.all(), origin);
     }
@@ -98,11 +107,11 @@ impl KnownFloor {
     fn forget_unlisted(&mut self, nodes: &[Arc<Node>], origin: Origin) {
         let is_listed = |name: &str| nodes.iter().any(|node| node.endpoints.name == name);
         let lists_full_node = self
-            .seen
+            .oldest_block_by_node
             .iter()
             .any(|(name, oldest)| is_listed(name) && origin.is_history_complete(*oldest));
 
-        self.seen.retain(|name, oldest| {
+        self.oldest_block_by_node.retain(|name, oldest| {
             is_listed(name) || (origin.is_history_complete(*oldest) && !lists_full_node)
         });
     }

@@ -79,7 +79,7 @@ const MAX_SUBSCRIPTIONS_BYTES: usize = 16 << 20;
 /// Who made a call.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    pub(crate) client: ClientPath,
+    pub(crate) client_address_chain: ClientPath,
     /// The connection's subscriptions; `None` if the connection cannot have any.
     pub(crate) subscriber: Option<Subscriber>,
     pub(crate) may_cache_nonces: bool,
@@ -90,8 +90,8 @@ pub(crate) struct Caller {
 pub(crate) struct GatewayParts {
     pub(crate) cors_origins: AllowedOrigins,
     pub(crate) access: RpcAccess,
-    pub(crate) private_chain_exposure: Option<RepublishingWarning>,
-    pub(crate) receipt_delay: Duration,
+    pub(crate) private_chain_exposure_warning: Option<RepublishingWarning>,
+    pub(crate) client_nonce_cache_ttl: Duration,
     pub(crate) waits_for_finality: bool,
     pub(crate) dev_accounts_mode: DevAccountsMode,
     /// The client connections. A connection that leaves its answer unread is closed to free memory.
@@ -105,22 +105,22 @@ pub(crate) struct SharedGatewayState {
     pub(crate) access: RpcAccess,
     /// Set if the gateway exposes a private chain without a token. This is not among the
     /// `warnings`: a public gateway may be intended, and must not raise a permanent alert.
-    pub(crate) private_chain_exposure: Option<RepublishingWarning>,
+    pub(crate) private_chain_exposure_warning: Option<RepublishingWarning>,
     pub(crate) connections: Arc<ConnectionTable>,
     pub(crate) body_budget: BodyBudget,
     pub(crate) websocket_server: WebSocketServer,
     /// Limits the number of WebSocket connections.
     pub(crate) websocket_permits: Arc<WebSocketLimiter>,
     pub(crate) block_reader: Arc<BlockReader>,
-    pub(crate) pending_feed: Arc<PendingFeed>,
+    pub(crate) pending_transaction_feed: Arc<PendingFeed>,
     pub(crate) history: Option<Arc<OldChainHistory>>,
     pub(crate) warnings: watch::Sender<Vec<GatewayWarning>>,
     /// Cancelled when the gateway shuts down.
     pub(crate) shutdown: CancellationToken,
     pub(crate) receipt_waiter: ReceiptWaiter,
     /// `None` unless sends wait until they are final.
-    finality: Option<FinalityWait>,
-    shedder: SharedShedder,
+    finality_wait: Option<FinalityWait>,
+    load_shedder: SharedShedder,
     filters: Filters<PoolFilter>,
     subscriptions: SubscriptionFactory,
     dev_wallet: DevWallet,
@@ -151,15 +151,15 @@ impl Gateway {
             // Keep an eighth of the connections out of the reach of any single address.
             max_anonymous_per_address: total - total / 8,
         });
-        let history = config.history.as_ref().map(|history| {
+        let history = config.old_chain_history.as_ref().map(|history| {
             OldChainHistory::new(history, config.tls_trust.clone(), Arc::clone(&connections))
         });
 
         let parts = GatewayParts {
             cors_origins: config.rpc_cors.clone(),
             access: config.access.clone(),
-            private_chain_exposure: config.republishing(),
-            receipt_delay: config.receipt_delay,
+            private_chain_exposure_warning: config.republishing(),
+            client_nonce_cache_ttl: config.client_nonce_cache_ttl,
             waits_for_finality: config.waits_for_finality,
             dev_accounts_mode: config.dev_accounts,
             connections,
@@ -177,9 +177,9 @@ impl Gateway {
 
         let sockets = WebSocketServer::new(SocketConfig {
             server_name: "gateway",
-            body_budget: bodies.clone(),
-            max_body_bytes: MAX_BODY_BYTES,
-            body_timeout: BODY_TIMEOUT,
+            incoming_message_budget: bodies.clone(),
+            max_incoming_message_bytes: MAX_BODY_BYTES,
+            incoming_message_timeout: BODY_TIMEOUT,
             notification_budget: Arc::clone(&notifications),
             max_lag_blocks: MAX_LAG,
             ping_interval: PING_INTERVAL,
@@ -190,21 +190,21 @@ impl Gateway {
         let shared = Arc::new(SharedGatewayState {
             cors_origins: parts.cors_origins,
             access: parts.access,
-            private_chain_exposure: parts.private_chain_exposure,
+            private_chain_exposure_warning: parts.private_chain_exposure_warning,
             body_budget: bodies,
             websocket_server: sockets,
             // Leave a quarter of the connections to HTTP.
             websocket_permits: WebSocketLimiter::new(max_connections() / 4 * 3),
-            receipt_waiter: ReceiptWaiter::new(Arc::clone(&blocks), parts.receipt_delay),
-            finality: parts
+            receipt_waiter: ReceiptWaiter::new(Arc::clone(&blocks), parts.client_nonce_cache_ttl),
+            finality_wait: parts
                 .waits_for_finality
                 .then(|| FinalityWait::new(Arc::clone(&blocks))),
             block_reader: blocks,
-            pending_feed: PendingFeed::new(relay.clone(), budget(MAX_PENDING_BYTES)),
+            pending_transaction_feed: PendingFeed::new(relay.clone(), budget(MAX_PENDING_BYTES)),
             history: parts.history.map(Arc::new),
             warnings: watch::Sender::default(),
             shutdown: closing,
-            shedder: SharedShedder::new(),
+            load_shedder: SharedShedder::new(),
             filters: Filters::default(),
             subscriptions: SubscriptionFactory::new(budget(MAX_SUBSCRIPTIONS_BYTES), MAX_LAG),
             dev_wallet: DevWallet::default(),
@@ -228,9 +228,9 @@ impl Gateway {
             DevAccountsMode::Never => false,
         };
         is_enabled.then_some(DevAccountSigner {
-            accounts: &self.dev_wallet,
+            wallet: &self.dev_wallet,
             relay: &self.relay,
-            finality: self.finality.as_ref(),
+            finality_wait: self.finality_wait.as_ref(),
         })
     }
 
@@ -269,9 +269,9 @@ impl Gateway {
             matches!(&calls, RequestCalls::One(call) if matches!(call.kind, CallKind::Sync(_)));
 
         let mut reply = self.answer_calls(&body, calls, caller, seen).await;
-        if reply.head.is_none() && reply.status.is_success() {
+        if reply.head_when_answered.is_none() && reply.status.is_success() {
             // No node has given this reply a head, because the gateway built it from its own reads.
-            reply.head =
+            reply.head_when_answered =
                 Some(self.newest_head(Some(seen))).filter(|head| *head != HeadMark::default());
         }
 
@@ -393,7 +393,13 @@ impl Gateway {
         };
         let sends: Vec<_> = calls.iter_mut().filter(is_send).collect();
         if !sends.is_empty() {
-            admission::admit(&self.shedder, &self.relay, caller.client, sends).await;
+            admission::admit(
+                &self.load_shedder,
+                &self.relay,
+                caller.client_address_chain,
+                sends,
+            )
+            .await;
             if caller.may_cache_nonces {
                 self.receipt_waiter.note_nonce_reads(calls);
             }
@@ -445,7 +451,7 @@ impl Gateway {
     async fn send_run(&self, run: &[ClientCall], seen: &HeadMark) -> Vec<Reply> {
         let mut replies = batch::send(&self.relay, run, seen).await;
 
-        if let Some(finality) = &self.finality {
+        if let Some(finality) = &self.finality_wait {
             let mut sends = Vec::new();
             for (call, reply) in run.iter().zip(&mut replies) {
                 if let CallKind::Send(sent) = &call.kind {
@@ -531,7 +537,7 @@ impl Gateway {
                 );
                 let mut reply = submission.send(&seen, false).await;
                 admission::settle(call, &reply);
-                if let Some(finality) = &self.finality {
+                if let Some(finality) = &self.finality_wait {
                     Box::pin(finality.hold_back(relay, vec![(sent, &mut reply)])).await;
                 }
                 return Ok(reply);
@@ -550,7 +556,7 @@ impl Gateway {
                 let params = call.positional()?;
                 return Box::pin(self.filters.answer(
                     &chain,
-                    caller.client.address(),
+                    caller.client_address_chain.address(),
                     *kind,
                     &params,
                 ))

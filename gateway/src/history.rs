@@ -65,7 +65,7 @@ pub(crate) struct OldChainHistory {
     old_node: OldNode,
     limits: HistoryAnswerLimits,
     /// Wakes the monitor when the old node has failed a client's call.
-    call_failed: Notify,
+    call_failure_signal: Notify,
     /// Whether the old node is a follower's upstream, which need not have any old block.
     is_served_by_upstreams: bool,
 }
@@ -98,7 +98,7 @@ impl OldChainHistory {
         Ok(Self {
             old_node: OldNode::new(sources, limits.clone(), Duration::ZERO),
             limits,
-            call_failed: Notify::new(),
+            call_failure_signal: Notify::new(),
             is_served_by_upstreams: false,
         })
     }
@@ -118,7 +118,7 @@ impl OldChainHistory {
                 UPSTREAM_CHECK_TTL,
             ),
             limits,
-            call_failed: Notify::new(),
+            call_failure_signal: Notify::new(),
             is_served_by_upstreams: true,
         }
     }
@@ -151,7 +151,7 @@ impl OldChainHistory {
         if self.is_served_by_upstreams {
             return answer_without_history(relay, call, seen).await;
         }
-        self.call_failed.notify_one();
+        self.call_failure_signal.notify_one();
         outcome
     }
 

@@ -122,7 +122,7 @@ async fn status(State(gateway): State<Gateway>) -> Response {
     if !unready.is_empty() {
         status["unready_nodes"] = json!(unready);
     }
-    if let Some(warning) = gateway.private_chain_exposure {
+    if let Some(warning) = gateway.private_chain_exposure_warning {
         status["republishing"] = json!(warning.to_string());
     }
     Json(status).into_response()
@@ -157,7 +157,7 @@ fn admit(gateway: &Gateway, request: &Request) -> Result<AccessGrant, (StatusCod
     if let Err(refusal) = check_origin(gateway, headers) {
         let reason = Unauthorized::OriginNotListed.code();
         access
-            .refusals
+            .refusal_recorder
             .record(reason, Requester::from_address(address));
         return Err((StatusCode::FORBIDDEN, refusal));
     }
@@ -220,9 +220,9 @@ async fn greet(
     let gateway = gateway.for_request(request.extensions().get());
     let socket = GatewayWebSocket {
         gateway,
-        client: client_of(Some(&connection), request.headers()),
+        client_address_chain: client_of(Some(&connection), request.headers()),
         grant,
-        min_head: seen,
+        head_seen_by_client: seen,
     };
     upgrade(
         request,
@@ -273,7 +273,7 @@ async fn answer(
     };
 
     let caller = Caller {
-        client,
+        client_address_chain: client,
         subscriber: None,
         may_cache_nonces,
         grant,
@@ -286,7 +286,7 @@ async fn answer(
         .await;
 
     let head = reply
-        .head
+        .head_when_answered
         .filter(|head| gateway.relay.nodes.is_credible(head));
     let mut response = reply.into_response();
     if let Some(head) = head {

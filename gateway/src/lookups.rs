@@ -106,7 +106,7 @@ async fn ask_again(relay: &Relay, call: &ClientCall, key: LookupHash, seen: &Hea
             && let Ok(reply) = relay.call(&node, &call.raw_json, seen).await
             && reply.status.is_success()
             && reply
-                .head
+                .head_when_answered
                 .is_none_or(|head| relay.nodes.record_answer_head(&node, head))
         {
             return reply;

@@ -26,21 +26,21 @@ impl CheapReadCounter {
     pub(crate) fn begin(&self) -> CheapReadGuard<'_> {
         let is_one_of_many = self.0.fetch_add(1, Relaxed) >= FEW_READS;
         CheapReadGuard {
-            count: &self.0,
-            is_one_of_many,
+            reads_in_flight: &self.0,
+            has_many_concurrent_reads: is_one_of_many,
         }
     }
 }
 
 /// A cheap read under way.
 pub(crate) struct CheapReadGuard<'a> {
-    count: &'a AtomicUsize,
-    pub(crate) is_one_of_many: bool,
+    reads_in_flight: &'a AtomicUsize,
+    pub(crate) has_many_concurrent_reads: bool,
 }
 
 impl Drop for CheapReadGuard<'_> {
     fn drop(&mut self) {
-        self.count.fetch_sub(1, Relaxed);
+        self.reads_in_flight.fetch_sub(1, Relaxed);
     }
 }
 
@@ -50,7 +50,7 @@ impl Drop for CheapReadGuard<'_> {
 pub(crate) struct ReadLanes {
     outboxes: [Arc<Outbox>; MAX_LANES],
     /// The number of lanes in use. It is 0 for a node of a release that cannot merge reads.
-    open_lanes: AtomicUsize,
+    open_lane_count: AtomicUsize,
     round_robin_counter: AtomicUsize,
     /// How many more reads are sent individually before merging resumes.
     remaining_back_off_reads: AtomicUsize,
@@ -60,7 +60,7 @@ impl ReadLanes {
     pub(crate) fn closed() -> Self {
         Self {
             outboxes: std::array::from_fn(|_| Outbox::for_reads()),
-            open_lanes: AtomicUsize::new(0),
+            open_lane_count: AtomicUsize::new(0),
             round_robin_counter: AtomicUsize::new(0),
             remaining_back_off_reads: AtomicUsize::new(0),
         }
@@ -68,7 +68,7 @@ impl ReadLanes {
 
     /// Records how many batches the node executes at one time.
     pub(crate) fn set_open(&self, count: usize) {
-        self.open_lanes.store(count.min(MAX_LANES), Relaxed);
+        self.open_lane_count.store(count.min(MAX_LANES), Relaxed);
     }
 
     /// Returns the outbox for the next read; `None` if the read goes alone.
@@ -87,7 +87,7 @@ impl ReadLanes {
 
         let counter = self.round_robin_counter.fetch_add(1, Relaxed);
         // `checked_rem` returns `None` if no lane is open.
-        let lane = counter.checked_rem(self.open_lanes.load(Relaxed))?;
+        let lane = counter.checked_rem(self.open_lane_count.load(Relaxed))?;
         self.outboxes.get(lane)
     }
 

@@ -18,7 +18,7 @@ use crate::nodes::Nodes;
 /// The gateway's metrics, and the registry that encodes them.
 #[derive(Debug)]
 pub(crate) struct Metrics {
-    registry: Mutex<Registry>,
+    prometheus_registry: Mutex<Registry>,
     series: GatewayMetricSeries,
 }
 
@@ -32,11 +32,11 @@ pub(crate) struct GatewayMetricSeries {
     /// Requests that no node answered.
     pub(crate) unanswered_requests: Counter,
     /// Times that a node stopped answering.
-    pub(crate) lost_nodes: Counter,
+    pub(crate) node_loss_events: Counter,
     /// Current warnings.
     pub(crate) warnings: Gauge<u64, AtomicU64>,
     /// Whether the source of old history (`HISTORY_URL`) passed its last check.
-    pub(crate) history_up: Gauge<u64, AtomicU64>,
+    pub(crate) is_history_source_up: Gauge<u64, AtomicU64>,
     request_seconds: Histogram,
     callable_nodes: Gauge<u64, AtomicU64>,
     resident_bytes: Gauge<u64, AtomicU64>,
@@ -48,11 +48,11 @@ impl Default for GatewayMetricSeries {
             requests: Counter::default(),
             retried_calls: Counter::default(),
             unanswered_requests: Counter::default(),
-            lost_nodes: Counter::default(),
+            node_loss_events: Counter::default(),
             request_seconds: Histogram::new(CALL_BUCKETS),
             callable_nodes: Gauge::default(),
             warnings: Gauge::default(),
-            history_up: Gauge::default(),
+            is_history_source_up: Gauge::default(),
             resident_bytes: Gauge::default(),
         }
     }
@@ -80,7 +80,7 @@ impl From<EmbeddedMetrics> for Metrics {
         let mut registry = Registry::default();
         series.declare(&mut MetricCatalog::new(&mut registry));
         Self {
-            registry: Mutex::new(registry),
+            prometheus_registry: Mutex::new(registry),
             series,
         }
     }
@@ -115,7 +115,7 @@ impl GatewayMetricSeries {
             (
                 "axolotl_gateway_lost_nodes_total",
                 "Times a node stopped responding",
-                &self.lost_nodes,
+                &self.node_loss_events,
             ),
         ];
         for (name, help, counter) in counters {
@@ -153,7 +153,7 @@ impl GatewayMetricSeries {
             "axolotl_gateway_history_up",
             &[],
             "1 if HISTORY_URL is set and its node or copy has the block that this chain continues",
-            self.history_up.clone(),
+            self.is_history_source_up.clone(),
         );
     }
 
@@ -166,18 +166,18 @@ impl GatewayMetricSeries {
 impl Metrics {
     /// Adds the expiry time of the gateway's certificate.
     pub(crate) fn add_expiry(&self, expiry: &CertificateExpiry) {
-        let mut registry = self.registry.lock();
+        let mut registry = self.prometheus_registry.lock();
         expiry.declare(&mut MetricCatalog::new(&mut registry));
     }
 
     /// Adds the metrics of the clients' tokens.
     pub(crate) fn add_tokens(&self, tokens: &TokenMetrics) {
-        let mut registry = self.registry.lock();
+        let mut registry = self.prometheus_registry.lock();
         tokens.declare(&mut MetricCatalog::new(&mut registry));
     }
 
     pub(crate) fn add_refusals(&self, refusals: &RefusalRecorder) {
-        let mut registry = self.registry.lock();
+        let mut registry = self.prometheus_registry.lock();
         refusals.declare(&mut MetricCatalog::new(&mut registry));
     }
 
@@ -187,7 +187,7 @@ impl Metrics {
         let resident_bytes = proc_fs::resident_bytes(std::process::id());
         self.resident_bytes.set(resident_bytes.unwrap_or(0));
 
-        let registry = self.registry.lock();
+        let registry = self.prometheus_registry.lock();
         let mut text = String::new();
         encode(&mut text, &registry).expect("writing to a String does not fail");
         text

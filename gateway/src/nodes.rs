@@ -46,19 +46,19 @@ pub(crate) struct NodeEndpoints {
 pub(crate) struct Node {
     pub(crate) endpoints: NodeEndpoints,
     pub(crate) outbox: Arc<Outbox>,
-    pub(crate) lanes: ReadLanes,
+    pub(crate) read_lanes: ReadLanes,
     /// Address at which the node answers and has caught up; `None` while it does not.
     callable_address: watch::Sender<Option<Arc<str>>>,
     head: Mutex<HeadMark>,
     /// The height from which the node holds every block, according to its last status.
-    oldest_height: AtomicU64,
+    oldest_block_height: AtomicU64,
     has_full_history: AtomicBool,
     /// Whether the node has reported a head that no other node reached in time. Its heads are not
     /// trusted until another node confirms them.
     is_head_doubted: AtomicBool,
     /// Whether transactions that the node accepts get into blocks. A node that has just started is
     /// not ready, because it is not connected to any other yet.
-    is_ready: AtomicBool,
+    is_ready_for_transactions: AtomicBool,
     was_ever_ready: AtomicBool,
     calls_in_flight: AtomicUsize,
     last_answered_at: Mutex<Option<Instant>>,
@@ -69,13 +69,13 @@ impl Node {
         Arc::new(Self {
             endpoints: place,
             outbox: Arc::default(),
-            lanes: ReadLanes::closed(),
+            read_lanes: ReadLanes::closed(),
             callable_address: watch::Sender::new(None),
             head: Mutex::default(),
-            oldest_height: AtomicU64::new(0),
+            oldest_block_height: AtomicU64::new(0),
             has_full_history: AtomicBool::new(true),
             is_head_doubted: AtomicBool::new(false),
-            is_ready: AtomicBool::new(false),
+            is_ready_for_transactions: AtomicBool::new(false),
             was_ever_ready: AtomicBool::new(false),
             calls_in_flight: AtomicUsize::new(0),
             last_answered_at: Mutex::default(),
@@ -99,12 +99,13 @@ impl Node {
 
     /// Returns whether transactions that the node takes get into blocks, as its last status says.
     pub(crate) fn is_ready(&self) -> bool {
-        self.is_ready.load(Ordering::Relaxed)
+        self.is_ready_for_transactions.load(Ordering::Relaxed)
     }
 
     /// Records whether transactions that the node takes get into blocks.
     pub(crate) fn set_ready(&self, is_ready: bool) {
-        self.is_ready.store(is_ready, Ordering::Relaxed);
+        self.is_ready_for_transactions
+            .store(is_ready, Ordering::Relaxed);
         self.was_ever_ready.fetch_or(is_ready, Ordering::Relaxed);
     }
 
@@ -135,12 +136,12 @@ impl Node {
     pub(crate) fn set_oldest_height(&self, height: Height, origin: Origin) {
         self.has_full_history
             .store(origin.is_history_complete(height), Ordering::Relaxed);
-        self.oldest_height.store(height.0, Ordering::Relaxed);
+        self.oldest_block_height.store(height.0, Ordering::Relaxed);
     }
 
     /// Returns the height from which the node holds every block.
     pub(crate) fn oldest(&self) -> Height {
-        Height(self.oldest_height.load(Ordering::Relaxed))
+        Height(self.oldest_block_height.load(Ordering::Relaxed))
     }
 
     /// Returns whether the node has the whole chain: it has pruned no blocks, and has fetched the
@@ -183,7 +184,7 @@ struct HeadAgreement {
 /// A head that a client was shown, and that other nodes are expected to reach.
 #[derive(Clone, Copy, Debug)]
 struct PendingConfirmation {
-    shown_head: HeadMark,
+    head_shown_to_clients: HeadMark,
     /// The result of [`common_head`] when the wait started.
     initial_common_head: HeadMark,
     /// When the wait started. With two nodes, when the slower node was last seen at
@@ -196,7 +197,7 @@ struct PendingConfirmation {
 pub(crate) struct Nodes {
     list: RwLock<Arc<[Arc<Node>]>>,
     /// The newest head that any client was shown.
-    shown_head: watch::Sender<HeadMark>,
+    newest_head_shown_to_clients: watch::Sender<HeadMark>,
     head_agreement: Mutex<HeadAgreement>,
     /// The lowest block that the chain is meant to keep, once that is known.
     history_floor: RwLock<Option<HistoryFloor>>,
@@ -261,7 +262,7 @@ impl Nodes {
 
     /// Returns the newest head that any client was shown.
     pub(crate) fn shown(&self) -> HeadMark {
-        *self.shown_head.borrow()
+        *self.newest_head_shown_to_clients.borrow()
     }
 
     /// Returns whether clients may remember a head that one node reports. The other nodes would
@@ -300,7 +301,7 @@ impl Nodes {
         let is_trusted = self.trusts_head(node, &head);
 
         let mut is_newer = false;
-        self.shown_head.send_if_modified(|shown| {
+        self.newest_head_shown_to_clients.send_if_modified(|shown| {
             is_newer = head.is_newer_than(shown);
             if is_newer && is_trusted {
                 *shown = head;
@@ -333,7 +334,7 @@ impl Nodes {
         agreement.confirmed_head = can_outvote_one_node.then_some(common);
 
         match agreement.pending_confirmation {
-            Some(pending) if !common.reaches(&pending.shown_head) => {
+            Some(pending) if !common.reaches(&pending.head_shown_to_clients) => {
                 let slower_node_may_be_stuck =
                     !can_outvote_one_node && common == pending.initial_common_head;
                 if slower_node_may_be_stuck {
@@ -348,18 +349,18 @@ impl Nodes {
                 }
 
                 // Doubt the nodes that claim the unconfirmed head, and go back to the common head.
-                let head = pending.shown_head;
+                let head = pending.head_shown_to_clients;
                 for node in all.iter().filter(|node| node.head().reaches(&head)) {
                     node.is_head_doubted.store(true, Ordering::Relaxed);
                     tracing::warn!(node = %node.endpoints.name, %head, %common, "ignoring a head that no other node confirms");
                 }
                 agreement.pending_confirmation = None;
-                self.shown_head.send_replace(common);
+                self.newest_head_shown_to_clients.send_replace(common);
             }
             // No head is waiting for confirmation, so start to wait for the current one.
             _ => {
                 agreement.pending_confirmation = Some(PendingConfirmation {
-                    shown_head: self.shown(),
+                    head_shown_to_clients: self.shown(),
                     initial_common_head: common,
                     waiting_since: now,
                 });
@@ -369,12 +370,12 @@ impl Nodes {
 
     /// Subscribes to the newest head that any client was shown.
     pub(crate) fn subscribe_to_head(&self) -> watch::Receiver<HeadMark> {
-        self.shown_head.subscribe()
+        self.newest_head_shown_to_clients.subscribe()
     }
 
     /// Returns whether [`Self::subscribe_to_head`] has any subscriber.
     pub(crate) fn has_head_subscribers(&self) -> bool {
-        self.shown_head.receiver_count() > 0
+        self.newest_head_shown_to_clients.receiver_count() > 0
     }
 
     /// Returns the callable nodes in the order for a read at `seen` or later. It prefers nodes that

@@ -19,8 +19,8 @@ pub(crate) struct Pin {
     pub(crate) genesis_hash: Hash,
     pub(crate) nodes: Vec<NodeEndpoints>,
     /// Absent in releases up to 0.6, which ignore it.
-    #[serde(default)]
-    pub(crate) floor: KnownFloor,
+    #[serde(rename = "floor", default)]
+    pub(crate) history_floor: KnownFloor,
 }
 
 /// A pin that exists but cannot be read. Starting without it could move clients to another chain.

@@ -82,7 +82,10 @@ async fn serve(config: GatewayConfig) -> anyhow::Result<()> {
     if let Some(tokens) = &config.access.token_file {
         gateway.relay.metrics.add_tokens(tokens.metrics());
     }
-    gateway.relay.metrics.add_refusals(&config.access.refusals);
+    gateway
+        .relay
+        .metrics
+        .add_refusals(&config.access.refusal_recorder);
 
     let is_known_method = |method: &str| routing(method).is_some();
     tokio::spawn(config.access.clone().keep_current(is_known_method));
@@ -115,7 +118,7 @@ async fn serve(config: GatewayConfig) -> anyhow::Result<()> {
     };
     let stopped = async {
         stop_requested.await;
-        let delay = config.stop_delay;
+        let delay = config.serve_after_sigterm_for;
         if !delay.is_zero() {
             tracing::info!(
                 "serving for another {delay:?}, until load balancers have dropped this gateway"

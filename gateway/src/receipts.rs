@@ -37,7 +37,7 @@ const MAX_SYNC_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits for receipts, and holds them back from clients with a cached nonce.
 pub(crate) struct ReceiptWaiter {
-    blocks: Arc<BlockReader>,
+    block_reader: Arc<BlockReader>,
     /// `None` where receipts are neither waited for nor held back.
     nonce_reads: Option<Mutex<NonceReads>>,
 }
@@ -47,7 +47,7 @@ impl ReceiptWaiter {
     pub(crate) fn new(blocks: Arc<BlockReader>, delay: Duration) -> Self {
         let nonce_reads = (!delay.is_zero()).then(|| Mutex::new(NonceReads::new(delay)));
         Self {
-            blocks,
+            block_reader: blocks,
             nonce_reads,
         }
     }
@@ -170,7 +170,7 @@ impl ReceiptWaiter {
         is_done: impl Fn(&Reply) -> bool,
     ) -> Reply {
         // Subscribe to heads before the first read, so that no block is missed.
-        let mut heads = self.blocks.follow_head();
+        let mut heads = self.block_reader.follow_head();
         loop {
             let shown = *heads.borrow_and_update();
             let head = if shown.reaches(seen) { shown } else { *seen };

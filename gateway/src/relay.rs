@@ -85,7 +85,7 @@ pub(crate) struct RelayOutcome {
     /// The node that answered.
     pub(crate) answering_node: Option<Arc<Node>>,
     /// Whether an earlier attempt may have taken effect although it was not confirmed.
-    pub(crate) may_have_arrived: bool,
+    pub(crate) earlier_attempt_may_have_arrived: bool,
 }
 
 /// The nodes, and what was sent to them.
@@ -93,20 +93,20 @@ pub(crate) struct RelayState {
     pub(crate) client: GatewayHttpClient,
     pub(crate) nodes: Nodes,
     pub(crate) metrics: Metrics,
-    cheap_reads: CheapReadCounter,
+    cheap_reads_in_flight: CheapReadCounter,
     sent_transactions: Mutex<SentTransactionTable>,
     /// Held while the transactions of a failed node are resubmitted to others. Requests for a nonce
     /// wait for this lock.
     failover_lock: tokio::sync::Mutex<()>,
     resubmissions: Resubmissions,
     /// Keeps concurrent calls from resending the same transactions.
-    catch_up_lock: tokio::sync::Mutex<()>,
+    transaction_resend_lock: tokio::sync::Mutex<()>,
 }
 
 /// A handle for calling nodes, on behalf of one request or of the gateway itself.
 #[derive(Clone)]
 pub(crate) struct Relay {
-    upstream: Arc<RelayState>,
+    shared_state: Arc<RelayState>,
     /// The id of the client's request, which nodes log too.
     pub(crate) request_id: Option<RequestId>,
     /// Inside a follower, the in-process node, which gets all calls in place of `client`.
@@ -117,7 +117,7 @@ impl Deref for Relay {
     type Target = RelayState;
 
     fn deref(&self) -> &RelayState {
-        &self.upstream
+        &self.shared_state
     }
 }
 
@@ -143,14 +143,14 @@ impl Relay {
             client,
             nodes: Nodes::default(),
             metrics,
-            cheap_reads: CheapReadCounter::default(),
+            cheap_reads_in_flight: CheapReadCounter::default(),
             sent_transactions: Mutex::default(),
             failover_lock: tokio::sync::Mutex::default(),
             resubmissions: Resubmissions::default(),
-            catch_up_lock: tokio::sync::Mutex::default(),
+            transaction_resend_lock: tokio::sync::Mutex::default(),
         });
         Self {
-            upstream,
+            shared_state: upstream,
             request_id: None,
             local_node: None,
         }
@@ -256,7 +256,7 @@ impl Relay {
                     }
                     Ok(reply) => {
                         let may_show = reply
-                            .head
+                            .head_when_answered
                             .is_none_or(|head| self.nodes.record_answer_head(&node, head));
                         let must_not_repeat =
                             matches!(route, NodeSelection::Once | NodeSelection::Send { .. });
@@ -264,7 +264,7 @@ impl Relay {
                             return RelayOutcome {
                                 reply,
                                 answering_node: Some(node),
-                                may_have_arrived,
+                                earlier_attempt_may_have_arrived: may_have_arrived,
                             };
                         }
                         untrusted_answer = Some((reply, node));
@@ -308,7 +308,7 @@ impl Relay {
                 return RelayOutcome {
                     reply,
                     answering_node: Some(node),
-                    may_have_arrived,
+                    earlier_attempt_may_have_arrived: may_have_arrived,
                 };
             }
 
@@ -317,7 +317,7 @@ impl Relay {
                 return RelayOutcome {
                     reply: Reply::no_node(),
                     answering_node: None,
-                    may_have_arrived,
+                    earlier_attempt_may_have_arrived: may_have_arrived,
                 };
             }
 
@@ -421,17 +421,17 @@ impl Relay {
         call: &Bytes,
         seen: &HeadMark,
     ) -> Result<Reply, NoAnswerReason> {
-        let read_guard = self.cheap_reads.begin();
+        let read_guard = self.cheap_reads_in_flight.begin();
 
         // A merged request names one head for all of its reads. The other clients must not wait
         // for a head that only this client knows, and a mark of no chain would replace theirs.
-        let may_merge = read_guard.is_one_of_many
+        let may_merge = read_guard.has_many_concurrent_reads
             && self.nodes.shown().reaches(seen)
             && self
                 .client
                 .genesis()
                 .is_some_and(|genesis| seen.is_of_chain(&genesis));
-        if may_merge && let Some(outbox) = node.lanes.choose() {
+        if may_merge && let Some(outbox) = node.read_lanes.choose() {
             let relay = self.clone();
             let target = Arc::clone(node);
             let request = move |calls: Vec<Bytes>, seen: HeadMark| {
@@ -448,7 +448,7 @@ impl Relay {
             if !is_deferred(&outcome) {
                 return outcome;
             }
-            node.lanes.note_deferred();
+            node.read_lanes.note_deferred();
         }
 
         self.call(node, call, seen).await
@@ -471,7 +471,7 @@ impl Relay {
 
         let outcomes = self.send(node, calls, seen).await;
         let replies = outcomes.iter().flatten().filter(|reply| !is_behind(reply));
-        if let Some(head) = replies.rev().find_map(|reply| reply.head) {
+        if let Some(head) = replies.rev().find_map(|reply| reply.head_when_answered) {
             self.nodes.record_answer_head(node, head);
         }
         outcomes
@@ -524,7 +524,7 @@ impl Relay {
 
         let resend = async {
             // Check again under the lock, because a concurrent call may have resent them.
-            let _guard = self.catch_up_lock.lock().await;
+            let _guard = self.transaction_resend_lock.lock().await;
             let Some((calls, newest_sequence)) = missing_calls() else {
                 return Ok(None);
             };
@@ -588,7 +588,7 @@ impl Relay {
             return;
         }
         node.set_ready(false);
-        self.metrics.lost_nodes.inc();
+        self.metrics.node_loss_events.inc();
 
         let since = Instant::now().checked_sub(lookback);
         let accepted = since.map_or_else(BTreeMap::new, |since| {

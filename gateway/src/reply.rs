@@ -155,7 +155,7 @@ impl AsRef<[u8]> for ChargedAnswer {
 pub(crate) struct Reply {
     pub(crate) status: StatusCode,
     /// Head of the chain when the answer was made, where a node says so.
-    pub(crate) head: Option<HeadMark>,
+    pub(crate) head_when_answered: Option<HeadMark>,
     content: ReplyBody,
 }
 
@@ -249,7 +249,7 @@ impl Reply {
         };
         Ok(Self {
             status,
-            head,
+            head_when_answered: head,
             content,
         })
     }
@@ -258,7 +258,7 @@ impl Reply {
     pub(crate) async fn read_local(response: Response) -> Self {
         let reply = Self {
             status: response.status(),
-            head: head_in(response.headers()),
+            head_when_answered: head_in(response.headers()),
             content: ReplyBody::Streamed(response.into_body()),
         };
 
@@ -272,7 +272,7 @@ impl Reply {
     fn whole(status: StatusCode, text: String) -> Self {
         Self {
             status,
-            head: None,
+            head_when_answered: None,
             content: ReplyBody::Whole(text.into()),
         }
     }
@@ -388,7 +388,7 @@ impl Reply {
         let end = futures::stream::once(ready(Part::Ok(Bytes::from_static(b"]"))));
         Self {
             status: StatusCode::OK,
-            head: None,
+            head_when_answered: None,
             content: ReplyBody::Streamed(Body::from_stream(parts.chain(end))),
         }
     }
@@ -459,7 +459,7 @@ impl Reply {
         }
 
         let status = self.status;
-        let head = self.head;
+        let head = self.head_when_answered;
         let mut buffered = Vec::new();
         let mut parts = self.into_parts();
 
@@ -478,7 +478,7 @@ impl Reply {
         };
         Self {
             status,
-            head,
+            head_when_answered: head,
             content,
         }
     }
@@ -491,7 +491,7 @@ impl Reply {
         let members: Vec<&RawValue> = json::from_slice(text).ok()?;
         let member = |member: &RawValue| Self {
             status: self.status,
-            head: self.head,
+            head_when_answered: self.head_when_answered,
             content: ReplyBody::Whole(text.slice_ref(member.get().as_bytes())),
         };
         Some(members.into_iter().map(member).collect())
@@ -505,7 +505,7 @@ impl Reply {
         }
         Some(Self {
             status: self.status,
-            head: self.head,
+            head_when_answered: self.head_when_answered,
             ..Self::refused(None, &self.failure()?)
         })
     }
@@ -555,7 +555,7 @@ impl From<AnswerBuffer> for Reply {
     fn from(answer: AnswerBuffer) -> Self {
         Self {
             status: StatusCode::OK,
-            head: None,
+            head_when_answered: None,
             content: ReplyBody::Streamed(Body::new(answer.into_body())),
         }
     }

@@ -35,14 +35,14 @@ struct SentTransaction {
     nonce: u64,
     accepting_node: Box<str>,
     /// The JSON-RPC call that sent the transaction.
-    call: Bytes,
+    raw_send_call: Bytes,
 }
 
 /// The transactions of one sender.
 #[derive(Debug, Default)]
 struct SenderHistory {
     /// Sequence numbers and hashes, oldest first.
-    transactions: VecDeque<(u64, B256)>,
+    sequence_numbers_and_hashes: VecDeque<(u64, B256)>,
     /// For each node, the sequence number up to which it has all of these transactions.
     delivered_sequence_by_node: Vec<(Box<str>, u64)>,
 }
@@ -74,7 +74,7 @@ impl SentTransactionTable {
             sender: sent.sender,
             nonce: sent.nonce,
             accepting_node: node.into(),
-            call,
+            raw_send_call: call,
         };
         if self.entries.contains_key(&sent.hash) {
             return;
@@ -85,7 +85,7 @@ impl SentTransactionTable {
         self.last_sequence += 1;
         let account = self.history_by_sender.entry(sent.sender).or_default();
         account
-            .transactions
+            .sequence_numbers_and_hashes
             .push_back((self.last_sequence, sent.hash));
         self.total_bytes += call_bytes;
 
@@ -140,7 +140,7 @@ impl SentTransactionTable {
             entries.filter(|entry| &*entry.accepting_node == node && entry.accepted_at >= since)
         {
             let calls = accepted.entry(entry.sender).or_default();
-            calls.insert(entry.nonce, entry.call.clone());
+            calls.insert(entry.nonce, entry.raw_send_call.clone());
         }
         accepted
     }
@@ -159,22 +159,22 @@ impl SentTransactionTable {
             .iter()
             .find(|(name, _)| **name == *node)
             .map_or(0, |(_, sequence)| *sequence);
-        let newest = account.transactions.back()?.0;
+        let newest = account.sequence_numbers_and_hashes.back()?.0;
 
         // Of the later transactions, the node has those that it accepted itself, and those that
         // gossip has had time to deliver.
         let first_undelivered = account
-            .transactions
+            .sequence_numbers_and_hashes
             .partition_point(|(sequence, _)| *sequence <= delivered_up_to);
         let calls: BTreeMap<u64, Bytes> = account
-            .transactions
+            .sequence_numbers_and_hashes
             .range(first_undelivered..)
             .filter_map(|(_, hash)| self.entries.get(hash))
             .filter(|entry| {
                 *entry.accepting_node != *node
                     && now.saturating_duration_since(entry.accepted_at) < GOSSIP_TIME
             })
-            .map(|entry| (entry.nonce, entry.call.clone()))
+            .map(|entry| (entry.nonce, entry.raw_send_call.clone()))
             .collect();
 
         if calls.is_empty() {
@@ -192,7 +192,7 @@ impl SentTransactionTable {
 
         // Replace this node's record, and drop the records that cover only forgotten transactions.
         let oldest = account
-            .transactions
+            .sequence_numbers_and_hashes
             .front()
             .map_or(0, |(sequence, _)| *sequence);
         account
@@ -217,11 +217,11 @@ impl SentTransactionTable {
     fn forget_oldest(&mut self) {
         let oldest = self.insertion_order.pop_front();
         if let Some(entry) = oldest.and_then(|hash| self.entries.remove(&hash)) {
-            self.total_bytes -= entry.call.len();
+            self.total_bytes -= entry.raw_send_call.len();
 
             let account = self.history_by_sender.entry(entry.sender).or_default();
-            account.transactions.pop_front();
-            if account.transactions.is_empty() {
+            account.sequence_numbers_and_hashes.pop_front();
+            if account.sequence_numbers_and_hashes.is_empty() {
                 self.history_by_sender.remove(&entry.sender);
             }
         }

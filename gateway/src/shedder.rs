@@ -63,7 +63,7 @@ struct ShedderWindow {
     lowest_tip: Option<u128>,
     /// The senders that found a pool full. Each causes only one back-off, because it may just have
     /// used up its own share of the pool.
-    refused_senders: HashSet<Address>,
+    senders_refused_by_full_pool: HashSet<Address>,
     /// What clients have used of their connection's [`ALLOWANCE`].
     used_allowance: ClientUsageTally,
 }
@@ -78,17 +78,17 @@ pub(crate) struct LoadShedder {
     window: ShedderWindow,
     window_start: Instant,
     /// The lowest tip of the last window in which a transaction passed.
-    lowest_tip: Option<u128>,
+    previous_window_lowest_tip: Option<u128>,
     /// For each client, how many transactions are still to be shed, and when it last found a pool
     /// full. A client's back-off also applies to each hop before it, because otherwise a flood
     /// would escape by naming another address.
     back_off_by_client: HashMap<ClientPath, (usize, Instant)>,
     /// Transactions that arrived beyond the limit during this overload. The first
     /// [`BURST_TRANSACTIONS`] of them pass. See [`Self::forgive_drained_excess`].
-    excess_arrivals: usize,
+    arrivals_beyond_limit: usize,
     last_excess_at: Instant,
     /// For each sender, the next nonce that leaves no gap, and when a nonce was last recorded.
-    next_nonces: HashMap<Address, (u64, Instant)>,
+    next_nonce_by_sender: HashMap<Address, (u64, Instant)>,
 }
 
 impl LoadShedder {
@@ -99,11 +99,11 @@ impl LoadShedder {
             max_in_flight: MIN_LIMIT,
             window: ShedderWindow::default(),
             window_start: now,
-            lowest_tip: None,
+            previous_window_lowest_tip: None,
             back_off_by_client: HashMap::new(),
-            excess_arrivals: 0,
+            arrivals_beyond_limit: 0,
             last_excess_at: now,
-            next_nonces: HashMap::new(),
+            next_nonce_by_sender: HashMap::new(),
         }
     }
 
@@ -120,17 +120,17 @@ impl LoadShedder {
         // Scale the count, because the window may have lasted longer than `WINDOW`.
         let accepted_per_window = ended.accepted_count as f64 * WINDOW.div_duration_f64(elapsed);
         self.max_in_flight = MIN_LIMIT.max(accepted_per_window as usize);
-        self.lowest_tip = ended.lowest_tip.or(self.lowest_tip);
+        self.previous_window_lowest_tip = ended.lowest_tip.or(self.previous_window_lowest_tip);
 
         self.back_off_by_client
             .retain(|_, (_, last_full_at)| now - *last_full_at < WINDOW);
-        self.next_nonces
+        self.next_nonce_by_sender
             .retain(|_, (_, recorded_at)| now - *recorded_at < NONCE_TTL);
 
         if self.transactions_in_flight < self.max_in_flight
             && now - self.last_excess_at >= CALM_INTERVAL
         {
-            self.excess_arrivals = 0;
+            self.arrivals_beyond_limit = 0;
         }
     }
 
@@ -150,7 +150,7 @@ impl LoadShedder {
             return SheddingDecision::All;
         }
 
-        self.excess_arrivals = self.excess_arrivals.saturating_add(count);
+        self.arrivals_beyond_limit = self.arrivals_beyond_limit.saturating_add(count);
         self.last_excess_at = now;
 
         let connection_in_flight = self.in_flight_by_client.held_through(client.prefix(1));
@@ -179,13 +179,13 @@ impl LoadShedder {
         }
 
         // One burst passes in each overload.
-        if self.excess_arrivals <= BURST_TRANSACTIONS {
+        if self.arrivals_beyond_limit <= BURST_TRANSACTIONS {
             return SheddingDecision::All;
         }
 
         // After the burst, a transaction passes only by outbidding the lowest recent tip.
         let lowest_tip = self
-            .lowest_tip
+            .previous_window_lowest_tip
             .into_iter()
             .chain(self.window.lowest_tip)
             .min();
@@ -201,9 +201,9 @@ impl LoadShedder {
     /// ever, while no queue grows. Counting every arrival would take that for an overload.
     fn forgive_drained_excess(&mut self) {
         let is_overloaded =
-            self.excess_arrivals > BURST_TRANSACTIONS || !self.back_off_by_client.is_empty();
+            self.arrivals_beyond_limit > BURST_TRANSACTIONS || !self.back_off_by_client.is_empty();
         if !is_overloaded {
-            self.excess_arrivals = self.excess_arrivals.min(
+            self.arrivals_beyond_limit = self.arrivals_beyond_limit.min(
                 self.transactions_in_flight
                     .saturating_sub(self.max_in_flight),
             );
@@ -263,12 +263,15 @@ impl LoadShedder {
     /// Records a nonce and returns `true`. Returns `false` if the transaction skips a nonce that
     /// was probably shed, because no block could include it then.
     pub(crate) fn admit_nonce(&mut self, now: Instant, sender: Address, nonce: u64) -> bool {
-        if self.excess_arrivals == 0 {
+        if self.arrivals_beyond_limit == 0 {
             return true;
         }
 
-        let (next_nonce, recorded_at) = self.next_nonces.entry(sender).or_insert((nonce, now));
-        let is_shedding = self.excess_arrivals > BURST_TRANSACTIONS;
+        let (next_nonce, recorded_at) = self
+            .next_nonce_by_sender
+            .entry(sender)
+            .or_insert((nonce, now));
+        let is_shedding = self.arrivals_beyond_limit > BURST_TRANSACTIONS;
         if nonce > *next_nonce && is_shedding {
             return false;
         }
@@ -288,11 +291,11 @@ impl LoadShedder {
             InFlightOutcome::Accepted => self.window.accepted_count += 1,
             InFlightOutcome::Full { sender, nonce } => {
                 // The refused nonce is a gap until the sender repeats it.
-                if let Some((next_nonce, _)) = self.next_nonces.get_mut(&sender) {
+                if let Some((next_nonce, _)) = self.next_nonce_by_sender.get_mut(&sender) {
                     *next_nonce = nonce.min(*next_nonce);
                 }
 
-                let is_first_refusal = self.window.refused_senders.insert(sender);
+                let is_first_refusal = self.window.senders_refused_by_full_pool.insert(sender);
                 if is_first_refusal {
                     for path in client.prefixes() {
                         let (remaining, last_full_at) =

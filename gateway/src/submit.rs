@@ -73,7 +73,7 @@ impl<'a> Submission<'a> {
             may_share: outbox::fits(self.call_id, self.raw_json),
         };
         let mut relayed = self.relay.relay_to(self.raw_json, &route, seen).await;
-        relayed.may_have_arrived |= may_have_arrived;
+        relayed.earlier_attempt_may_have_arrived |= may_have_arrived;
         relayed
     }
 
@@ -96,7 +96,7 @@ impl<'a> Submission<'a> {
         };
 
         let relay = self.relay;
-        let may_have_arrived = full.may_have_arrived;
+        let may_have_arrived = full.earlier_attempt_may_have_arrived;
         let id = relay.request_id.as_ref();
         let relayed = match relay
             .client
@@ -121,7 +121,7 @@ impl<'a> Submission<'a> {
         let RelayOutcome {
             reply,
             answering_node: node,
-            may_have_arrived,
+            earlier_attempt_may_have_arrived: may_have_arrived,
         } = relayed;
         let relay = self.relay;
         let id = self.call_id;

@@ -453,7 +453,7 @@ async fn a_late_probe_is_no_failure_while_the_node_answers_calls() {
         assert!(Instant::now() < deadline, "the node is not probed");
         assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x1");
     }
-    let lost = &client.gateway.relay.metrics.lost_nodes;
+    let lost = &client.gateway.relay.metrics.node_loss_events;
     assert_eq!(lost.get(), 0);
     until("the silent node is lost", || lost.get() == 1).await;
 }

@@ -30,7 +30,7 @@ impl SharedShedder {
         self.lock().enter(client, tip);
         InFlightTicket {
             shedder: self.clone(),
-            client,
+            client_address_chain: client,
             is_released: AtomicBool::new(false),
         }
     }
@@ -40,7 +40,7 @@ impl SharedShedder {
 #[derive(Debug)]
 pub(crate) struct InFlightTicket {
     shedder: SharedShedder,
-    client: ClientPath,
+    client_address_chain: ClientPath,
     is_released: AtomicBool,
 }
 
@@ -48,7 +48,7 @@ impl InFlightTicket {
     /// Returns the client, if a node should be asked for a place in the reserve that its full pool
     /// keeps for other addresses.
     pub(crate) fn reserve_for(&self) -> Option<ClientPath> {
-        let client = self.client.non_empty()?;
+        let client = self.client_address_chain.non_empty()?;
         self.shedder
             .lock()
             .claim_second_call(client)
@@ -60,7 +60,7 @@ impl InFlightTicket {
         if !self.is_released.swap(true, Relaxed) {
             self.shedder
                 .lock()
-                .leave(Instant::now(), self.client, outcome);
+                .leave(Instant::now(), self.client_address_chain, outcome);
         }
     }
 }

@@ -10,7 +10,7 @@ const REMINDER_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The conditions of the last check, and what the log already says about them.
 pub(crate) struct WarningLog {
     /// The current conditions, each with the time at which it was first found.
-    conditions: Vec<(GatewayWarning, Instant)>,
+    current_warnings_since: Vec<(GatewayWarning, Instant)>,
     logged_warnings: Vec<GatewayWarning>,
     last_reminder_at: Instant,
 }
@@ -18,7 +18,7 @@ pub(crate) struct WarningLog {
 impl WarningLog {
     pub(crate) fn new() -> Self {
         Self {
-            conditions: Vec::new(),
+            current_warnings_since: Vec::new(),
             logged_warnings: Vec::new(),
             last_reminder_at: Instant::now(),
         }
@@ -29,16 +29,16 @@ impl WarningLog {
     pub(crate) fn update(&mut self, found: Vec<GatewayWarning>) -> &[GatewayWarning] {
         let dated = found.into_iter().map(|warning| {
             let earlier = self
-                .conditions
+                .current_warnings_since
                 .iter()
                 .find(|(known, _)| warning.repeats(known));
             let since = earlier.map_or_else(Instant::now, |(_, since)| *since);
             (warning, since)
         });
-        self.conditions = dated.collect();
+        self.current_warnings_since = dated.collect();
 
         let warnings: Vec<GatewayWarning> = self
-            .conditions
+            .current_warnings_since
             .iter()
             .filter(|(warning, since)| since.elapsed() >= warning.delay())
             .map(|(warning, _)| warning.clone())

@@ -39,8 +39,8 @@ const FAST_POLL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The gateway's background task.
 pub(crate) struct GatewayMonitor {
     gateway: Gateway,
-    registry: Option<RegistryUrls>,
-    token_file: Option<PathBuf>,
+    registry_urls: Option<RegistryUrls>,
+    registry_read_token_file: Option<PathBuf>,
     data_dir: Option<PathBuf>,
     certificate_expiry: CertificateExpiry,
     configured_nodes: Vec<NodeEndpoints>,
@@ -52,8 +52,8 @@ pub(crate) struct GatewayMonitor {
     node_feeds: Vec<(Arc<Node>, ServerFeed)>,
     /// While this feed is live, `cached_node_list` is up to date.
     registry_feed: Option<ServerFeed>,
-    feed_ended: Arc<Notify>,
-    saved_pin: Option<Pin>,
+    feed_end_signal: Arc<Notify>,
+    saved_chain_pin: Option<Pin>,
     /// The nodes that the registry considers unhealthy. The registry reports them, so the gateway
     /// does not warn that they are unreachable.
     unhealthy_node_names: Vec<String>,
@@ -93,21 +93,21 @@ impl GatewayMonitor {
         // The pin's nodes came from a registry, so they apply only if one is still configured.
         let registry_nodes = saved
             .as_ref()
-            .filter(|_| config.registry.is_some())
+            .filter(|_| config.registry_urls.is_some())
             .map(|pin| pin.nodes.clone())
             .unwrap_or_default();
 
-        let floor = saved.as_ref().map(|pin| pin.floor.clone());
+        let floor = saved.as_ref().map(|pin| pin.history_floor.clone());
         let mut floor = floor.unwrap_or_default();
-        if config.registry.is_none() {
+        if config.registry_urls.is_none() {
             floor.restrict_to(&configured_nodes);
         }
         gateway.relay.nodes.set_floor(floor.get());
 
         Self {
             gateway,
-            registry: config.registry.clone(),
-            token_file: config.read_token_file.clone(),
+            registry_urls: config.registry_urls.clone(),
+            registry_read_token_file: config.registry_read_token_file.clone(),
             data_dir: config.data_dir.clone(),
             certificate_expiry: certificate,
             configured_nodes,
@@ -116,8 +116,8 @@ impl GatewayMonitor {
             history_floor: floor,
             node_feeds: Vec::new(),
             registry_feed: None,
-            feed_ended: Arc::default(),
-            saved_pin: saved,
+            feed_end_signal: Arc::default(),
+            saved_chain_pin: saved,
             unhealthy_node_names: Vec::new(),
             warning_log: WarningLog::new(),
         }
@@ -169,7 +169,7 @@ impl GatewayMonitor {
             tokio::select! {
                 biased;
                 () = self.gateway.shutdown.cancelled() => return,
-                () = self.feed_ended.notified() => {}
+                () = self.feed_end_signal.notified() => {}
                 () = sleep(pause) => {}
             }
         }
@@ -199,13 +199,13 @@ impl GatewayMonitor {
             .filter(|_| is_registry_feed_live)
             .map(|(_, list)| list.clone());
         let registry_request = self
-            .registry
+            .registry_urls
             .as_ref()
             .filter(|_| up_to_date_list.is_none())
             .map(|urls| {
                 relay.client.registry_status(
                     urls,
-                    self.token_file.as_deref(),
+                    self.registry_read_token_file.as_deref(),
                     &mut self.cached_node_list,
                 )
             });
@@ -278,13 +278,15 @@ impl GatewayMonitor {
             .registry_feed
             .as_ref()
             .is_none_or(ServerFeed::may_reopen)
-            && let Some((urls, (tag, list))) =
-                self.registry.as_ref().zip(self.cached_node_list.as_ref())
+            && let Some((urls, (tag, list))) = self
+                .registry_urls
+                .as_ref()
+                .zip(self.cached_node_list.as_ref())
             && pinned.is_some()
             && list.genesis_hash == pinned
         {
-            let token_file = self.token_file.as_deref();
-            let ended = Arc::clone(&self.feed_ended);
+            let token_file = self.registry_read_token_file.as_deref();
+            let ended = Arc::clone(&self.feed_end_signal);
             let client = &self.gateway.relay.client;
             self.registry_feed = client.registry_feed(urls, token_file, tag.clone(), ended);
         }
@@ -303,7 +305,9 @@ impl GatewayMonitor {
                 .iter()
                 .any(|(source, _)| Arc::ptr_eq(source, node));
             if !has_feed
-                && let Some(feed) = relay.client.node_feed(node, Arc::clone(&self.feed_ended))
+                && let Some(feed) = relay
+                    .client
+                    .node_feed(node, Arc::clone(&self.feed_end_signal))
             {
                 self.node_feeds.push((Arc::clone(node), feed));
             }
@@ -335,12 +339,12 @@ impl GatewayMonitor {
         let pin = Pin {
             genesis_hash,
             nodes: self.registry_nodes.clone(),
-            floor: self.history_floor.clone(),
+            history_floor: self.history_floor.clone(),
         };
-        if self.saved_pin.as_ref() != Some(&pin) {
+        if self.saved_chain_pin.as_ref() != Some(&pin) {
             let saved = spawn_blocking(move || pin.save(&directory).map(|()| pin)).await;
             let saved = saved.unwrap_or_else(|error| Err(error.into()));
-            self.saved_pin =
+            self.saved_chain_pin =
                 Some(saved.map_err(|error| GatewayWarning::PinNotSaved(error.kind()))?);
         }
         Ok(())

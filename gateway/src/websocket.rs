@@ -33,10 +33,10 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct GatewayWebSocket {
     pub(crate) gateway: Gateway,
-    pub(crate) client: ClientPath,
+    pub(crate) client_address_chain: ClientPath,
     pub(crate) grant: AccessGrant,
     /// The head that the client has seen elsewhere.
-    pub(crate) min_head: Option<HeadMark>,
+    pub(crate) head_seen_by_client: Option<HeadMark>,
 }
 
 impl Backend for GatewayWebSocket {
@@ -46,13 +46,13 @@ impl Backend for GatewayWebSocket {
 
     async fn answer(&self, body: Bytes, subscriber: Subscriber) -> Option<WebSocketAnswer> {
         let caller = Caller {
-            client: self.client,
+            client_address_chain: self.client_address_chain,
             subscriber: Some(subscriber),
             // Assume a cache: the handshake does not distinguish ethers, which has one, from viem.
             may_cache_nonces: true,
             grant: self.grant.clone(),
         };
-        let seen = self.gateway.newest_head(self.min_head);
+        let seen = self.gateway.newest_head(self.head_seen_by_client);
         let reply = self.gateway.answer(body, caller, seen).await;
         Some(match reply.text() {
             Some([]) => return None,
@@ -98,7 +98,7 @@ impl EventSource for GatewayWebSocket {
     }
 
     async fn transactions(&self) -> Receiver<Self::Transaction> {
-        self.gateway.pending_feed.subscribe().await
+        self.gateway.pending_transaction_feed.subscribe().await
     }
 
     fn notify_transaction(

@@ -29,9 +29,9 @@ pub struct RecoveryModelBounds {
     /// Rounds of voting in epoch 1, planned or recovered.
     pub rounds_in_epoch_1: u8,
     /// Number of different blocks at one height.
-    pub blocks_per_height: u8,
+    pub distinct_blocks_per_height: u8,
     /// Members append blocks by their certificates; otherwise nobody holds a certificate.
-    pub has_certificates: bool,
+    pub members_append_by_certificate: bool,
     /// Number of recoveries, one after the other.
     pub max_recoveries: u8,
     /// Number of ballots of the first recovery; the second recovery has a single ballot.
@@ -81,8 +81,8 @@ impl RecoveryModelBounds {
                 + usize::from(self.has_separate_staging_step || self.max_recoveries > 1),
             rounds_in_epoch_0: if has_voting { 2 } else { 0 },
             rounds_in_epoch_1: rounds_after,
-            has_certificates: true,
-            blocks_per_height: if has_voting { 2 } else { 1 },
+            members_append_by_certificate: true,
+            distinct_blocks_per_height: if has_voting { 2 } else { 1 },
             max_wipes_and_rollbacks: self.max_wipes_and_rollbacks
                 + u8::from(self.max_wipes_and_rollbacks > 0),
             ..self
@@ -97,8 +97,8 @@ const BASELINE: RecoveryModelBounds = RecoveryModelBounds {
     learner_count: 2,
     rounds_in_epoch_0: 0,
     rounds_in_epoch_1: 0,
-    blocks_per_height: 1,
-    has_certificates: true,
+    distinct_blocks_per_height: 1,
+    members_append_by_certificate: true,
     max_recoveries: 1,
     first_recovery_ballot_count: 1,
     max_wipes_and_rollbacks: 0,
@@ -121,7 +121,7 @@ const BASELINE: RecoveryModelBounds = RecoveryModelBounds {
 pub const SEAL: RecoveryModelBounds = RecoveryModelBounds {
     name: "seal and adopt",
     rounds_in_epoch_0: 2,
-    blocks_per_height: 2,
+    distinct_blocks_per_height: 2,
     max_wipes_and_rollbacks: 2,
     ..BASELINE
 };
@@ -131,7 +131,7 @@ pub const SEAL: RecoveryModelBounds = RecoveryModelBounds {
 pub const LIAR: RecoveryModelBounds = RecoveryModelBounds {
     name: "one member lies",
     rounds_in_epoch_0: 2,
-    blocks_per_height: 2,
+    distinct_blocks_per_height: 2,
     has_byzantine_member: true,
     ..BASELINE
 };
@@ -141,7 +141,7 @@ pub const LIAR: RecoveryModelBounds = RecoveryModelBounds {
 pub const STAGING: RecoveryModelBounds = RecoveryModelBounds {
     name: "stage and sign",
     rounds_in_epoch_0: 1,
-    has_certificates: false,
+    members_append_by_certificate: false,
     max_recoveries: 2,
     old_epoch_stops_voting: true,
     first_recovery_ballot_count: 2,
@@ -155,7 +155,7 @@ pub const EPOCHS: RecoveryModelBounds = RecoveryModelBounds {
     name: "epochs",
     learner_count: 1,
     rounds_in_epoch_0: 2,
-    blocks_per_height: 2,
+    distinct_blocks_per_height: 2,
     max_recoveries: 2,
     old_epoch_stops_voting: true,
     rounds_in_epoch_1: 1,
@@ -169,7 +169,7 @@ pub const PLANNED: RecoveryModelBounds = RecoveryModelBounds {
     name: "planned record in flight",
     learner_count: 1,
     rounds_in_epoch_0: 1,
-    blocks_per_height: 2,
+    distinct_blocks_per_height: 2,
     rounds_in_epoch_1: 1,
     has_planned_record: true,
     ..BASELINE
@@ -232,7 +232,7 @@ pub const APPOINTED: RecoveryModelBounds = RecoveryModelBounds {
     name: "appointment, take-over, second loss",
     rounds_in_epoch_0: 1,
     starts_with_members_locked: true,
-    has_certificates: false,
+    members_append_by_certificate: false,
     max_recoveries: 2,
     ..TAKE_OVER_TWICE
 };
@@ -242,11 +242,11 @@ pub const APPOINTED: RecoveryModelBounds = RecoveryModelBounds {
 pub const TAKE_OVER_PLANNED: RecoveryModelBounds = RecoveryModelBounds {
     name: "take-over, planned record in flight",
     rounds_in_epoch_0: 1,
-    blocks_per_height: 2,
+    distinct_blocks_per_height: 2,
     first_recovery_ballot_count: 1,
     has_planned_record: true,
     starts_with_record_in_flight: true,
-    has_certificates: false,
+    members_append_by_certificate: false,
     ..TAKE_OVER_OF_4
 };
 

@@ -56,7 +56,7 @@ impl RecoveryModel {
         state: &'a RecoveryModelState,
     ) -> impl Iterator<Item = (u8, Draft)> + 'a {
         (1..)
-            .zip(state.drafts)
+            .zip(state.drafts_by_ballot)
             .filter(|(ballot, _)| state.signed_ballot_mask >> (ballot - 1) & 1 == 1)
     }
 
@@ -246,7 +246,7 @@ impl RecoveryModel {
             block_at_first_height: final_first,
             block_at_second_height: final_second,
             is_last_block_adopted: false,
-            original_ballot: ballot,
+            original_draft_ballot: ballot,
         };
         if self.bounds.has_planned_record {
             draft.new_epoch = 2;
@@ -314,7 +314,10 @@ impl RecoveryModel {
 
         let new_set =
             (0..self.node_count()).filter(|&index| state.nodes[index].is_in_draft(staged_ballot));
-        vec![(state.drafts[usize::from(staged_ballot) - 1], mask(new_set))]
+        vec![(
+            state.drafts_by_ballot[usize::from(staged_ballot) - 1],
+            mask(new_set),
+        )]
     }
 
     /// Returns whether enough members of each epoch that may have a draft answered.

@@ -36,7 +36,7 @@ impl RecoveryModel {
             }
             RecoveryModelStep::Open { registry } => self.open(state, registry),
             RecoveryModelStep::Name { registry } => {
-                state.lease_named_registry_mask |= 1 << registry
+                state.lease_named_registry_mask |= 1 << registry;
             }
             RecoveryModelStep::Meet { node } => state.nodes[node].set_met(2),
             RecoveryModelStep::Seal {
@@ -48,7 +48,7 @@ impl RecoveryModel {
                 ballot,
                 drafted: (draft, new_set),
             } => {
-                state.drafts[usize::from(ballot) - 1] = draft;
+                state.drafts_by_ballot[usize::from(ballot) - 1] = draft;
                 for (index, node) in state.nodes.iter_mut().enumerate() {
                     if new_set >> index & 1 == 1 {
                         node.set_drafts(node.drafts() | 1 << (ballot - 1));
@@ -63,7 +63,7 @@ impl RecoveryModel {
             RecoveryModelStep::Sync => state.synced_learner_count += 1,
             RecoveryModelStep::Learn { node, ballot } => self.learn(state, node, ballot),
             RecoveryModelStep::Fetch { node, ballot } => {
-                let record = state.drafts[usize::from(ballot) - 1];
+                let record = state.drafts_by_ballot[usize::from(ballot) - 1];
                 state.nodes[node].set_first(record.block_at_first_height);
             }
             RecoveryModelStep::Crash { node } => self.crash(&mut state.nodes[node]),
@@ -90,7 +90,7 @@ impl RecoveryModel {
                 let is_live = |node: &&PackedNodeState| node.cut() == 0 && node.sealed() == 0;
                 let members = &state.nodes[..self.bounds.initial_member_count];
                 let live_members = members.iter().filter(is_live).count();
-                state.was_quorum_lost |=
+                state.was_initial_quorum_lost |=
                     live_members < rules::quorum(self.bounds.initial_member_count);
             }
             RecoveryModelStep::Return { node } => state.nodes[node].set_cut(0),
@@ -121,7 +121,8 @@ impl RecoveryModel {
                     .nodes
                     .iter()
                     .any(|node| node.staged() == previous_ballot);
-                let was_drafted = state.drafts[usize::from(previous_ballot) - 1].new_epoch > 0;
+                let was_drafted =
+                    state.drafts_by_ballot[usize::from(previous_ballot) - 1].new_epoch > 0;
                 state.ballot_progress_at_crash = 1 + u8::from(was_drafted) + u8::from(was_staged);
             }
             for node in &mut state.nodes {
@@ -188,7 +189,7 @@ impl RecoveryModel {
 
     /// Stages the draft of a ballot on a node, which acknowledges the draft.
     fn stage(&self, state: &mut RecoveryModelState, index: usize, ballot: u8) {
-        let draft = state.drafts[usize::from(ballot) - 1];
+        let draft = state.drafts_by_ballot[usize::from(ballot) - 1];
         let registry = self.registry_of_ballot(ballot);
         let node = &mut state.nodes[index];
         if matches!(
@@ -220,7 +221,7 @@ impl RecoveryModel {
     fn sign(&self, state: &mut RecoveryModelState, ballot: u8) {
         state.signed_ballot_mask |= 1 << (ballot - 1);
 
-        let succeeds_epoch_0 = state.drafts[usize::from(ballot) - 1].previous_epoch == 0;
+        let succeeds_epoch_0 = state.drafts_by_ballot[usize::from(ballot) - 1].previous_epoch == 0;
         let silences_old_epoch = succeeds_epoch_0
             && self.bounds.old_epoch_stops_voting
             && self.mutant != Mutant::RecordNotDurable;
@@ -231,7 +232,7 @@ impl RecoveryModel {
         state.had_conflicting_votes |= !properties::votes_agree(self, state);
 
         // Forget the unsigned drafts, and everything else that cannot affect the new epoch.
-        for (other_ballot, draft) in (1..).zip(&mut state.drafts) {
+        for (other_ballot, draft) in (1..).zip(&mut state.drafts_by_ballot) {
             if other_ballot != ballot && state.signed_ballot_mask >> (other_ballot - 1) & 1 == 0 {
                 *draft = Draft::default();
             }
@@ -266,10 +267,11 @@ impl RecoveryModel {
 
     /// Moves a node into the epoch of the record that was signed under a ballot.
     fn learn(&self, state: &mut RecoveryModelState, index: usize, ballot: u8) {
-        let record: Draft = state.drafts[usize::from(ballot) - 1];
+        let record: Draft = state.drafts_by_ballot[usize::from(ballot) - 1];
         let staged = state.nodes[index].staged();
         let has_staged = staged > 0
-            && state.drafts[usize::from(staged) - 1].original_ballot == record.original_ballot;
+            && state.drafts_by_ballot[usize::from(staged) - 1].original_draft_ballot
+                == record.original_draft_ballot;
 
         let node = &mut state.nodes[index];
         node.set_epoch(record.new_epoch);

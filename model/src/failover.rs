@@ -68,23 +68,23 @@ struct Etcd {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct ActiveReplica {
     term: ReplicaLeadershipPeriod,
-    registry_start: u8,
+    registry_start_index: u8,
     /// The store as this term has loaded and written it.
     tables: StoreTables,
     /// Whether both sides have met this start, and had answered no ballot that its store lacks.
-    is_met_by_both_sides: bool,
+    has_met_both_validator_pairs: bool,
     /// Whether a side has sealed and staged under this start's ballot.
     is_draft_acknowledged: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Replica {
-    witness: StoreRollbackWitness,
+    rollback_witness: StoreRollbackWitness,
     /// The last write that the witness has seen.
     last_seen_revision: Revision,
     /// Whether etcd was restored since the last read. A restore takes longer than [`MAX_READ_GAP`].
-    has_missed_restore: bool,
-    active: Option<ActiveReplica>,
+    was_etcd_restored_since_read: bool,
+    active_state: Option<ActiveReplica>,
 }
 
 /// The promises of two validators.
@@ -104,7 +104,7 @@ pub struct FailoverState {
     registry_start_count: u8,
     signed_record_count: u8,
     has_successor_recovered: bool,
-    may_snapshot: bool,
+    may_take_etcd_snapshot: bool,
 }
 
 /// One event. The first number is the index of a replica, and the second that of a side.
@@ -138,7 +138,7 @@ pub enum FailoverEvent {
 pub struct FailoverModel {
     /// Maximum number of terms in a history. Revisions can repeat in a harmful way from the fourth
     /// on.
-    pub max_terms: u8,
+    pub max_leadership_terms: u8,
     /// Which raw restores happen.
     pub restore_scenario: EtcdRestoreScenario,
     /// The broken rule.
@@ -163,7 +163,7 @@ impl ActiveReplica {
             return None;
         }
 
-        side.last_met_registry_start = self.registry_start;
+        side.last_met_registry_start = self.registry_start_index;
         Some(())
     }
 
@@ -171,9 +171,11 @@ impl ActiveReplica {
     /// a recovery is open.
     fn may_open(&self) -> bool {
         let tables = self.tables;
-        let is_store_trusted =
-            tables.has_lease || self.is_met_by_both_sides || tables.starts_with_ballot_mask != 0;
-        let has_own_ballot = contains_start(tables.starts_with_ballot_mask, self.registry_start);
+        let is_store_trusted = tables.has_lease
+            || self.has_met_both_validator_pairs
+            || tables.starts_with_ballot_mask != 0;
+        let has_own_ballot =
+            contains_start(tables.starts_with_ballot_mask, self.registry_start_index);
         is_store_trusted
             && !tables.is_record_signed
             && !tables.is_suspended_after_restore
@@ -198,21 +200,22 @@ impl FailoverModel {
     fn observe(self, replica: &mut Replica, last_write_revision: Revision) -> bool {
         let position = StorePosition {
             etcd_cluster_id: 1,
-            created_ms: 1,
+            store_created_unix_ms: 1,
             last_write_revision,
-            has_chain: true,
+            has_genesis: true,
         };
-        let is_late = replica.has_missed_restore && self.mutant != Mutant::MissedWritesTrusted;
+        let is_late =
+            replica.was_etcd_restored_since_read && self.mutant != Mutant::MissedWritesTrusted;
         let read_at_ms = u64::from(is_late) * 2 * MAX_READ_GAP.as_millis() as u64;
 
         // The second read sets the clock back, so that states do not differ by their times.
-        let observed =
-            [read_at_ms, 0].map(|now_ms| replica.witness.observe(position, now_ms..now_ms));
+        let observed = [read_at_ms, 0]
+            .map(|now_ms| replica.rollback_witness.observe(position, now_ms..now_ms));
         if observed[0].is_ok() {
             replica.last_seen_revision = last_write_revision;
-            replica.has_missed_restore = false;
+            replica.was_etcd_restored_since_read = false;
         } else if self.mutant != Mutant::RollbackIgnored {
-            replica.active = None;
+            replica.active_state = None;
             return false;
         }
         true
@@ -223,7 +226,7 @@ impl FailoverModel {
     fn campaign(self, state: &mut FailoverState, replica: usize) -> Option<()> {
         let etcd = &mut state.etcd;
         let replica = &mut state.replicas[replica];
-        if state.registry_start_count >= self.max_terms
+        if state.registry_start_count >= self.max_leadership_terms
             || !self.observe(replica, etcd.last_write_revision)
         {
             return None;
@@ -234,7 +237,9 @@ impl FailoverModel {
 
         // If the witness cannot vouch for the store, the store may be a restored snapshot. The
         // replica then drops the lease, and leaves an open recovery to an operator.
-        if !replica.witness.trusts_lease() && self.mutant != Mutant::UnwitnessedLeaseTrusted {
+        if !replica.rollback_witness.trusts_lease()
+            && self.mutant != Mutant::UnwitnessedLeaseTrusted
+        {
             etcd.tables.has_lease = false;
             etcd.tables.is_suspended_after_restore |= etcd.tables.starts_with_ballot_mask != 0
                 && self.mutant != Mutant::UnwitnessedRecoveryResumed;
@@ -251,11 +256,11 @@ impl FailoverModel {
         etcd.leader_key = (term.leader_key_revision, term.lease_id);
         etcd.last_write_revision = term.last_write_revision;
 
-        replica.active = Some(ActiveReplica {
+        replica.active_state = Some(ActiveReplica {
             term,
-            registry_start: start,
+            registry_start_index: start,
             tables: etcd.tables,
-            is_met_by_both_sides: false,
+            has_met_both_validator_pairs: false,
             is_draft_acknowledged: false,
         });
         self.observe(replica, term.last_write_revision);
@@ -279,7 +284,7 @@ impl FailoverModel {
     fn restore(self, state: &mut FailoverState) -> Option<()> {
         let snapshot = state.etcd_snapshot.take()?;
         let is_fooled = |replica: &Replica| {
-            replica.witness.trusts_lease()
+            replica.rollback_witness.trusts_lease()
                 && (replica.last_seen_revision..=replica.last_seen_revision + 1)
                     .contains(&snapshot.last_write_revision)
         };
@@ -290,7 +295,7 @@ impl FailoverModel {
 
         state.etcd = snapshot;
         for replica in &mut state.replicas {
-            replica.has_missed_restore = true;
+            replica.was_etcd_restored_since_read = true;
         }
         Some(())
     }
@@ -323,9 +328,9 @@ impl Model for FailoverModel {
         let up_to_date = having_seen(&[1, INITIAL_REVISION]);
         let active = Some(ActiveReplica {
             term,
-            registry_start: 0,
+            registry_start_index: 0,
             tables,
-            is_met_by_both_sides: true,
+            has_met_both_validator_pairs: true,
             is_draft_acknowledged: false,
         });
 
@@ -338,7 +343,7 @@ impl Model for FailoverModel {
             etcd_snapshot: None,
             replicas: [
                 Replica {
-                    active,
+                    active_state: active,
                     ..up_to_date
                 },
                 standby,
@@ -347,21 +352,21 @@ impl Model for FailoverModel {
             registry_start_count: 1,
             signed_record_count: 0,
             has_successor_recovered: false,
-            may_snapshot: self.restore_scenario != EtcdRestoreScenario::Never,
+            may_take_etcd_snapshot: self.restore_scenario != EtcdRestoreScenario::Never,
         };
         [up_to_date, having_seen(&[1, 2])].map(state).into()
     }
 
     fn actions(&self, state: &FailoverState, events: &mut Vec<FailoverEvent>) {
         use FailoverEvent as Event;
-        events.extend(state.may_snapshot.then_some(Event::Snapshot));
+        events.extend(state.may_take_etcd_snapshot.then_some(Event::Snapshot));
         if state.etcd_snapshot.is_some() {
             events.extend([None, Some(0), Some(1)].map(Event::Restore));
         }
 
         for (replica, replica_state) in state.replicas.iter().enumerate() {
             events.extend([Event::Poll(replica), Event::Campaign(replica)]);
-            let Some(active) = replica_state.active else {
+            let Some(active) = replica_state.active_state else {
                 continue;
             };
             if active.is_draft_acknowledged {
@@ -369,7 +374,10 @@ impl Model for FailoverModel {
                     replica,
                     is_confirmed,
                 }));
-            } else if contains_start(active.tables.starts_with_ballot_mask, active.registry_start) {
+            } else if contains_start(
+                active.tables.starts_with_ballot_mask,
+                active.registry_start_index,
+            ) {
                 events.push(Event::Stage(replica, 0));
                 // The sides are interchangeable: A and B are the first to seal.
                 events.extend(
@@ -392,30 +400,30 @@ impl Model for FailoverModel {
                 let replica_state = &mut state.replicas[replica];
                 // The replica steps down if its term has ended.
                 replica_state
-                    .active
+                    .active_state
                     .take_if(|active| !self.guards_hold(&last.etcd, &active.term));
                 self.observe(replica_state, last.etcd.last_write_revision);
             }
             FailoverEvent::Campaign(replica) => self.campaign(&mut state, replica)?,
             FailoverEvent::Enrol(replica) => {
-                let active = state.replicas[replica].active.as_mut()?;
+                let active = state.replicas[replica].active_state.as_mut()?;
                 for side in &mut state.validator_pairs {
                     active.meet(side)?;
                 }
-                active.is_met_by_both_sides = true;
+                active.has_met_both_validator_pairs = true;
             }
             FailoverEvent::Open(replica) => {
                 let replica_state = &mut state.replicas[replica];
-                let active = replica_state.active.as_mut()?;
-                active.tables.starts_with_ballot_mask |= 1 << active.registry_start;
+                let active = replica_state.active_state.as_mut()?;
+                active.tables.starts_with_ballot_mask |= 1 << active.registry_start_index;
                 active.tables.has_lease = true;
                 self.commit(&mut state.etcd, active)?;
                 self.observe(replica_state, state.etcd.last_write_revision);
             }
             FailoverEvent::Stage(replica, side) => {
-                let active = state.replicas[replica].active.as_mut()?;
+                let active = state.replicas[replica].active_state.as_mut()?;
                 active.meet(&mut state.validator_pairs[side])?;
-                state.validator_pairs[side].promised_ballot = Some(active.registry_start);
+                state.validator_pairs[side].promised_ballot = Some(active.registry_start_index);
                 active.is_draft_acknowledged = true;
             }
             FailoverEvent::Sign {
@@ -423,20 +431,20 @@ impl Model for FailoverModel {
                 is_confirmed,
             } => {
                 let replica_state = &mut state.replicas[replica];
-                let mut active = replica_state.active.take()?;
+                let mut active = replica_state.active_state.take()?;
                 active.tables.is_record_signed = true;
                 self.commit(&mut state.etcd, &mut active)?;
 
                 state.signed_record_count += 1;
-                state.has_successor_recovered |= !active.is_met_by_both_sides
-                    && active.tables.starts_with_ballot_mask == 1 << active.registry_start;
+                state.has_successor_recovered |= !active.has_met_both_validator_pairs
+                    && active.tables.starts_with_ballot_mask == 1 << active.registry_start_index;
                 if is_confirmed {
                     self.observe(replica_state, state.etcd.last_write_revision);
                 }
             }
             FailoverEvent::Snapshot => {
                 state.etcd_snapshot = Some(last.etcd);
-                state.may_snapshot = false;
+                state.may_take_etcd_snapshot = false;
             }
             FailoverEvent::Restore(replica_without_witness) => {
                 if let Some(replica) = replica_without_witness {

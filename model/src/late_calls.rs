@@ -59,11 +59,11 @@ enum StoredNodeStatus {
 pub struct LateCallsState {
     stored_status: StoredNodeStatus,
     /// Generation of the last start that was ordered.
-    ordered_generation: u8,
+    last_ordered_start_generation: u8,
     /// Generation of the instance that the store records.
-    recorded_generation: u8,
+    stored_instance_generation: u8,
     /// The highest generation that the store has ever recorded.
-    highest_recorded_generation: u8,
+    highest_ever_stored_generation: u8,
     is_stop_ordered: bool,
     /// Generation of the instance that runs.
     running_generation: Option<u8>,
@@ -104,7 +104,7 @@ impl LateCallsModel {
                 LateRuntimeCall::Spawn(generation),
                 StoredNodeStatus::Spare | StoredNodeStatus::Seated,
             ) if state.running_generation.is_none() && generation <= GENERATIONS => {
-                state.ordered_generation = generation;
+                state.last_ordered_start_generation = generation;
             }
             (LateRuntimeCall::Stop, StoredNodeStatus::Spare | StoredNodeStatus::Seated)
                 if state.running_generation.is_some() =>
@@ -150,16 +150,16 @@ impl LateCallsModel {
 
         match call {
             LateRuntimeCall::Spawn(generation) => {
-                state.recorded_generation = generation;
-                state.highest_recorded_generation = generation;
+                state.stored_instance_generation = generation;
+                state.highest_ever_stored_generation = generation;
             }
             LateRuntimeCall::Stop => state.is_stop_ordered = was_stop_ordered,
             LateRuntimeCall::Remove if state.node_has_data => {
-                state.stored_status = StoredNodeStatus::Kept
+                state.stored_status = StoredNodeStatus::Kept;
             }
             LateRuntimeCall::Erase if state.node_has_data => return None,
             LateRuntimeCall::Remove | LateRuntimeCall::Erase => {
-                state.stored_status = StoredNodeStatus::Forgotten
+                state.stored_status = StoredNodeStatus::Forgotten;
             }
         }
         Some(())
@@ -171,12 +171,12 @@ impl LateCallsModel {
         let generation = state.running_generation?;
         match state.stored_status {
             StoredNodeStatus::Spare | StoredNodeStatus::Seated
-                if generation >= state.recorded_generation
+                if generation >= state.stored_instance_generation
                     || self.0 == Mutant::StaleInstanceAdopted =>
             {
-                state.recorded_generation = generation;
-                state.highest_recorded_generation =
-                    generation.max(state.highest_recorded_generation);
+                state.stored_instance_generation = generation;
+                state.highest_ever_stored_generation =
+                    generation.max(state.highest_ever_stored_generation);
             }
             StoredNodeStatus::Forgotten if self.0 != Mutant::StrayDataLeft => {
                 state.stored_status = StoredNodeStatus::Removing;
@@ -198,7 +198,7 @@ impl Model for LateCallsModel {
     fn actions(&self, state: &LateCallsState, events: &mut Vec<LateCallsEvent>) {
         use LateCallsEvent as Event;
         events.extend([Event::Wake, Event::Seat, Event::Crash, Event::List]);
-        let spawn = LateRuntimeCall::Spawn(state.ordered_generation + 1);
+        let spawn = LateRuntimeCall::Spawn(state.last_ordered_start_generation + 1);
         for call in [
             spawn,
             LateRuntimeCall::Stop,
@@ -266,7 +266,7 @@ impl Model for LateCallsModel {
                 !state.is_stop_mistaken_for_manual
             }),
             Property::<Self>::always(GENERATIONS_GROW, |_, state| {
-                state.recorded_generation == state.highest_recorded_generation
+                state.stored_instance_generation == state.highest_ever_stored_generation
             }),
             Property::<Self>::always(NOTHING_IS_LEFT, |_, state| {
                 state.stored_status != StoredNodeStatus::Forgotten
@@ -276,7 +276,7 @@ impl Model for LateCallsModel {
             Property::<Self>::sometimes(CALL_COMES_LAST, |_, state| {
                 state.stored_status == StoredNodeStatus::Forgotten
                     && state.paused_registry_call.is_some()
-                    && state.recorded_generation > 0
+                    && state.stored_instance_generation > 0
             }),
         ]
     }

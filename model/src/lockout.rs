@@ -28,12 +28,12 @@ const COUNTERS_PER_GENERATION: u8 = 2;
 const MAX_COUNTER: u8 = 4 * COUNTERS_PER_GENERATION;
 /// The start of the rightful registry.
 const RIGHTFUL_START: LockoutRegistryStart = LockoutRegistryStart {
-    counter: 1,
+    start_order_number: 1,
     party: RegistryParty::Registry,
 };
 /// The first start of the successor: its counter is above all those of generation 0.
 const SUCCESSOR_START: LockoutRegistryStart = LockoutRegistryStart {
-    counter: COUNTERS_PER_GENERATION + 1,
+    start_order_number: COUNTERS_PER_GENERATION + 1,
     party: RegistryParty::Successor,
 };
 
@@ -52,7 +52,7 @@ pub enum RegistryParty {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct LockoutRegistryStart {
     /// The number that orders this start among the others.
-    pub counter: u8,
+    pub start_order_number: u8,
     /// The party that the start belongs to.
     pub party: RegistryParty,
 }
@@ -63,7 +63,7 @@ pub struct NodePromises {
     /// The last start that the node has met.
     pub last_met_registry_start: LockoutRegistryStart,
     /// Whether the node has seen the successor's appointment.
-    pub knows_successor: bool,
+    pub has_seen_successor_appointment: bool,
     /// The highest counter of a start whose highest ballot the node has promised, or 0. The node
     /// answers only ballots of starts with a higher counter.
     pub highest_promised_start_counter: u8,
@@ -77,7 +77,7 @@ pub struct LockoutState {
     /// The nodes hear a quorum, and veto a seal.
     pub is_chain_alive: bool,
     /// The thief also has the store's list of starts, and needs no take-over.
-    pub thief_has_store: bool,
+    pub key_thief_has_registry_store: bool,
 }
 
 /// One event.
@@ -106,7 +106,7 @@ impl LockoutModel {
         let is_successor = start.party == RegistryParty::Successor;
         let is_known = start.party == node.last_met_registry_start.party
             || (start.party == RegistryParty::Thief && thief_has_store);
-        let is_newly_appointed = is_successor && !node.knows_successor;
+        let is_newly_appointed = is_successor && !node.has_seen_successor_appointment;
 
         // The rightful registry never takes over, because it must be obeyed without an operator's
         // help.
@@ -116,17 +116,17 @@ impl LockoutModel {
         let generation_floor = COUNTERS_PER_GENERATION * u8::from(is_successor);
         let is_counter_in_bounds = rules::start_is_bounded(
             self.0,
-            start.counter,
+            start.start_order_number,
             generation_floor + COUNTERS_PER_GENERATION,
-            node.last_met_registry_start.counter + COUNTERS_PER_GENERATION,
+            node.last_met_registry_start.start_order_number + COUNTERS_PER_GENERATION,
         );
 
-        let is_replaced = node.knows_successor && !is_successor;
+        let is_replaced = node.has_seen_successor_appointment && !is_successor;
         let accepts =
             rules::obeys(self.0, is_replaced) && (is_known || takes_over) && is_counter_in_bounds;
         accepts.then_some(NodePromises {
             last_met_registry_start: start,
-            knows_successor: node.knows_successor || is_successor,
+            has_seen_successor_appointment: node.has_seen_successor_appointment || is_successor,
             ..node
         })
     }
@@ -134,7 +134,7 @@ impl LockoutModel {
     /// Returns whether a node would meet a rightful start and answer its ballots.
     fn obeys(self, node: NodePromises, start: LockoutRegistryStart) -> bool {
         self.meet(node, start, false).is_some()
-            && node.highest_promised_start_counter < start.counter
+            && node.highest_promised_start_counter < start.start_order_number
     }
 }
 
@@ -145,13 +145,13 @@ impl Model for LockoutModel {
     fn init_states(&self) -> Vec<LockoutState> {
         let node = NodePromises {
             last_met_registry_start: RIGHTFUL_START,
-            knows_successor: false,
+            has_seen_successor_appointment: false,
             highest_promised_start_counter: 0,
         };
         let state = |thief_has_store| LockoutState {
             nodes: [node; 2],
             is_chain_alive: true,
-            thief_has_store,
+            key_thief_has_registry_store: thief_has_store,
         };
         vec![state(false), state(true)]
     }
@@ -162,7 +162,7 @@ impl Model for LockoutModel {
             let sender = RegistryParty::Thief;
             let starts = (1..=MAX_COUNTER)
                 .map(|counter| LockoutRegistryStart {
-                    counter,
+                    start_order_number: counter,
                     party: sender,
                 })
                 .chain([SUCCESSOR_START]);
@@ -175,16 +175,17 @@ impl Model for LockoutModel {
         let mut state = *last;
         match event {
             LockoutEvent::Meet(node, start) => {
-                state.nodes[node] = self.meet(last.nodes[node], start, last.thief_has_store)?;
+                state.nodes[node] =
+                    self.meet(last.nodes[node], start, last.key_thief_has_registry_store)?;
             }
             LockoutEvent::Seal(node) => {
                 let node = &mut state.nodes[node];
-                if rules::obeys(self.0, node.knows_successor)
+                if rules::obeys(self.0, node.has_seen_successor_appointment)
                     && rules::promises(self.0, last.is_chain_alive)
                 {
                     node.highest_promised_start_counter = node
                         .highest_promised_start_counter
-                        .max(node.last_met_registry_start.counter);
+                        .max(node.last_met_registry_start.start_order_number);
                 }
             }
             LockoutEvent::LoseQuorum => state.is_chain_alive = false,
@@ -196,23 +197,24 @@ impl Model for LockoutModel {
         vec![
             Property::<Self>::always(REGISTRY_IS_OBEYED, |model, state| {
                 let obeys = |node: &NodePromises| {
-                    node.knows_successor || model.obeys(*node, RIGHTFUL_START)
+                    node.has_seen_successor_appointment || model.obeys(*node, RIGHTFUL_START)
                 };
-                !state.is_chain_alive || state.thief_has_store || state.nodes.iter().all(obeys)
+                !state.is_chain_alive
+                    || state.key_thief_has_registry_store
+                    || state.nodes.iter().all(obeys)
             }),
             Property::<Self>::always(SUCCESSOR_IS_OBEYED, |model, state| {
                 (1..=MAX_COUNTER)
                     .map(|counter| LockoutRegistryStart {
-                        counter,
+                        start_order_number: counter,
                         ..SUCCESSOR_START
                     })
                     .any(|start| state.nodes.iter().all(|node| model.obeys(*node, start)))
             }),
             Property::<Self>::sometimes(THIEF_IS_OBEYED, |_, state| {
-                state
-                    .nodes
-                    .iter()
-                    .any(|node| node.highest_promised_start_counter > RIGHTFUL_START.counter)
+                state.nodes.iter().any(|node| {
+                    node.highest_promised_start_counter > RIGHTFUL_START.start_order_number
+                })
             }),
         ]
     }

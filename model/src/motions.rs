@@ -83,7 +83,7 @@ pub struct ApprovedMotion {
     is_carried: bool,
     is_withdrawn: bool,
     has_expired: bool,
-    has_seen_swap: bool,
+    has_outlasted_validator_swap: bool,
 }
 
 /// A state of the world.
@@ -194,10 +194,10 @@ impl Model for MotionsModel {
                 is_carried: false,
                 is_withdrawn: false,
                 has_expired: false,
-                has_seen_swap: false,
+                has_outlasted_validator_swap: false,
             }),
             MotionsEvent::Swap => {
-                open_motions.for_each(|motion| motion.has_seen_swap = true);
+                open_motions.for_each(|motion| motion.has_outlasted_validator_swap = true);
                 state.records.push(MotionsRecord::Swap);
             }
             MotionsEvent::Withdraw => {
@@ -250,7 +250,7 @@ impl Model for MotionsModel {
                 state
                     .motions
                     .iter()
-                    .any(|motion| motion.is_carried && motion.has_seen_swap)
+                    .any(|motion| motion.is_carried && motion.has_outlasted_validator_swap)
             }),
         ]
     }

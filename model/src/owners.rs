@@ -51,9 +51,9 @@ pub enum SeatNodeRunner {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Seat {
     /// The owner whose key controls the seat.
-    pub owner: u8,
+    pub owner_index: u8,
     /// Who runs the node in the seat.
-    pub holder: SeatNodeRunner,
+    pub node_runner: SeatNodeRunner,
 }
 
 /// How a record takes force.
@@ -140,7 +140,7 @@ impl OwnersModel {
         let approving_seats = state
             .seats
             .iter()
-            .filter(|seat| seat.owner == OPERATOR || others_approve)
+            .filter(|seat| seat.owner_index == OPERATOR || others_approve)
             .count();
         let has_consent = rules::owners_consent(mutant, approving_seats, n);
 
@@ -160,7 +160,7 @@ impl OwnersModel {
         // The remaining rules hold for records of every kind.
         let is_sound = match edit {
             OwnersRecordEdit::Fill(seat_index, holder) => {
-                let owner = state.seats[seat_index].owner;
+                let owner = state.seats[seat_index].owner_index;
                 let is_endorsed = match holder {
                     SeatNodeRunner::Spare | SeatNodeRunner::Vacant => true,
                     SeatNodeRunner::Founder => false,
@@ -218,7 +218,7 @@ fn edits(state: &OwnersState) -> Vec<OwnersRecordEdit> {
         );
         edits.extend(holders.map(|holder| OwnersRecordEdit::Fill(seat_index, holder)));
 
-        if seat_index > 0 && state.seats[0].holder == SeatNodeRunner::Vacant {
+        if seat_index > 0 && state.seats[0].node_runner == SeatNodeRunner::Vacant {
             edits.push(OwnersRecordEdit::MoveVacancy(seat_index));
         }
         edits.push(OwnersRecordEdit::Annex(seat_index));
@@ -236,7 +236,12 @@ impl Model for OwnersModel {
     fn init_states(&self) -> Vec<OwnersState> {
         let holder = SeatNodeRunner::Founder;
         vec![OwnersState {
-            seats: (0..FOUNDERS).map(|owner| Seat { owner, holder }).collect(),
+            seats: (0..FOUNDERS)
+                .map(|owner| Seat {
+                    owner_index: owner,
+                    node_runner: holder,
+                })
+                .collect(),
             has_owners: true,
             is_revocation_listed: false,
             operator_has_revoked_spare: false,
@@ -289,15 +294,17 @@ impl Model for OwnersModel {
         };
 
         match edit {
-            OwnersRecordEdit::Fill(seat_index, holder) => state.seats[seat_index].holder = holder,
-            OwnersRecordEdit::MoveVacancy(seat_index) => {
-                state.seats[0].holder = SeatNodeRunner::Operator;
-                state.seats[seat_index].holder = SeatNodeRunner::Vacant;
+            OwnersRecordEdit::Fill(seat_index, holder) => {
+                state.seats[seat_index].node_runner = holder;
             }
-            OwnersRecordEdit::Annex(seat_index) => state.seats[seat_index].owner = OPERATOR,
+            OwnersRecordEdit::MoveVacancy(seat_index) => {
+                state.seats[0].node_runner = SeatNodeRunner::Operator;
+                state.seats[seat_index].node_runner = SeatNodeRunner::Vacant;
+            }
+            OwnersRecordEdit::Annex(seat_index) => state.seats[seat_index].owner_index = OPERATOR,
             OwnersRecordEdit::Add(owner) => state.seats.push(Seat {
-                owner,
-                holder: SeatNodeRunner::Vacant,
+                owner_index: owner,
+                node_runner: SeatNodeRunner::Vacant,
             }),
             OwnersRecordEdit::Remove(seat_index) => {
                 state.seats.remove(seat_index);
@@ -307,7 +314,9 @@ impl Model for OwnersModel {
         }
 
         let unseats = |(before, after): (&Seat, &Seat)| {
-            before.owner == after.owner && after.holder == SeatNodeRunner::Vacant && before != after
+            before.owner_index == after.owner_index
+                && after.node_runner == SeatNodeRunner::Vacant
+                && before != after
         };
         state.has_planned_record_vacated_seat |= event
             == OwnersEvent::Sign(RecordKind::Planned, edit)
@@ -321,7 +330,7 @@ impl Model for OwnersModel {
         let occupied_seats = state
             .seats
             .iter()
-            .filter(|seat| seat.holder != SeatNodeRunner::Vacant)
+            .filter(|seat| seat.node_runner != SeatNodeRunner::Vacant)
             .count();
         (occupied_seats > 2 * n / 3).then_some(state)
     }
@@ -334,17 +343,16 @@ impl Model for OwnersModel {
                 !state.has_planned_record_vacated_seat
             }),
             Property::sometimes(HEALS, |_, state: &OwnersState| {
-                state
-                    .seats
-                    .iter()
-                    .any(|seat| seat.owner != OPERATOR && seat.holder == SeatNodeRunner::Spare)
+                state.seats.iter().any(|seat| {
+                    seat.owner_index != OPERATOR && seat.node_runner == SeatNodeRunner::Spare
+                })
             }),
             Property::sometimes(VACATES, |_, state: &OwnersState| {
                 state.approved_edit.is_none()
                     && state
                         .seats
                         .iter()
-                        .any(|seat| seat.holder == SeatNodeRunner::Vacant)
+                        .any(|seat| seat.node_runner == SeatNodeRunner::Vacant)
             }),
             Property::sometimes(OWNERS_CHANGE, |_, state: &OwnersState| {
                 state.is_approved_edit_applied
@@ -356,9 +364,9 @@ impl Model for OwnersModel {
 /// Returns whether the operator controls at most one seat, by owning it or by running its node.
 fn holds_one_seat(state: &OwnersState) -> bool {
     let is_controlled_by_operator = |seat: &&Seat| {
-        seat.owner == OPERATOR
+        seat.owner_index == OPERATOR
             || matches!(
-                seat.holder,
+                seat.node_runner,
                 SeatNodeRunner::Operator | SeatNodeRunner::Stolen
             )
     };
@@ -376,5 +384,9 @@ fn seats_stay(state: &OwnersState) -> bool {
         Some(_) => FOUNDERS + 1,
         None => FOUNDERS,
     };
-    state.seats.iter().map(|seat| seat.owner).eq(0..owner_count)
+    state
+        .seats
+        .iter()
+        .map(|seat| seat.owner_index)
+        .eq(0..owner_count)
 }

@@ -75,8 +75,8 @@ impl ChangedParameter {
             Self::Reward => values.block_reward = Some(Wei(1)),
             Self::Recipient => values.fee_recipient = account,
             Self::Permissions => values.permissions_administrator = account,
-            Self::Rules => values.account_rules = account,
-            Self::NoRules => values.account_rules = Some(AccountAddress::ZERO),
+            Self::Rules => values.account_rules_contract = account,
+            Self::NoRules => values.account_rules_contract = Some(AccountAddress::ZERO),
         }
         values
     }
@@ -134,7 +134,7 @@ impl Hash for HashableParamsSchedule {
             .0
             .scheduled_params
             .map(|next| (next.activation_height, values(next.params)));
-        (values(self.0.in_force), next).hash(hasher);
+        (values(self.0.params_before_scheduled_change), next).hash(hasher);
     }
 }
 
@@ -155,7 +155,7 @@ pub struct ParamsState {
     /// Height of the next block.
     pub next_height: Height,
     /// The schedule as it stands for that block.
-    pub schedule: HashableParamsSchedule,
+    pub params_schedule: HashableParamsSchedule,
     /// The record that is signed, but that no block carries yet.
     pub pending_record: Option<ModelledParamsChange>,
     /// Number of honest validators that have known the pending record for the change delay.
@@ -179,7 +179,7 @@ impl ParamsState {
     /// Advances to the next height, given the schedule that results from the decided block.
     fn add_block(&mut self, schedule_after: ParamsSchedule) {
         self.next_height = self.next_height.next();
-        self.schedule = HashableParamsSchedule(schedule_after.as_of(self.next_height));
+        self.params_schedule = HashableParamsSchedule(schedule_after.as_of(self.next_height));
     }
 
     /// Returns the record that has just changed the reward, the fee recipient or permissions
@@ -255,7 +255,7 @@ impl ParamsTheftModel {
             return None;
         }
 
-        let schedule_before = state.schedule.0;
+        let schedule_before = state.params_schedule.0;
         match schedule_before.with_change(change, state.next_height, &GenesisOnlyParams::default())
         {
             Err(ParamsFault::Approved) if mutant == Mutant::CancelUndoesApproved => {
@@ -268,7 +268,7 @@ impl ParamsTheftModel {
 
 /// Returns the values that only the offline keys may change.
 fn guarded_params(params: ChainParams) -> (u128, [Option<[u8; 20]>; 2], bool) {
-    let accounts = [params.fee_recipient, params.account_rules];
+    let accounts = [params.fee_recipient, params.account_rules_contract];
     (
         params.block_reward.0,
         accounts.map(|account| Some(account?.0)),
@@ -282,12 +282,12 @@ impl Model for ParamsTheftModel {
 
     fn init_states(&self) -> Vec<ParamsState> {
         let params = ChainParams {
-            oldest_release: Some(OldestRelease::NEWEST),
+            oldest_allowed_release: Some(OldestRelease::NEWEST),
             ..ChainParams::default()
         };
         vec![ParamsState {
             next_height: Height(1),
-            schedule: HashableParamsSchedule(params.into()),
+            params_schedule: HashableParamsSchedule(params.into()),
             pending_record: None,
             validators_past_change_delay: 0,
             newest_approval: NewestApproval::Nothing,
@@ -326,7 +326,7 @@ impl Model for ParamsTheftModel {
     }
 
     fn next_state(&self, last: &ParamsState, event: ParamsEvent) -> Option<ParamsState> {
-        let schedule_before = last.schedule.0;
+        let schedule_before = last.params_schedule.0;
         let mut state = ParamsState {
             just_carried_record: None,
             ..*last
@@ -369,7 +369,7 @@ impl Model for ParamsTheftModel {
             }),
             Property::<Self>::sometimes(APPROVED_APPLIES, |_, state| {
                 let (reward, [recipient, _], permissions) =
-                    guarded_params(state.schedule.0.in_force);
+                    guarded_params(state.params_schedule.0.params_before_scheduled_change);
                 reward > 0 && recipient.is_some() && permissions
             }),
             Property::<Self>::sometimes(APPROVED_CANCELS, |_, state| {
@@ -379,7 +379,12 @@ impl Model for ParamsTheftModel {
             }),
             Property::<Self>::sometimes(WAITING_SUFFICES, |_, state| {
                 state.newest_approval == NewestApproval::Nothing
-                    && state.schedule.0.in_force.gas_limit != ChainParams::default().gas_limit
+                    && state
+                        .params_schedule
+                        .0
+                        .params_before_scheduled_change
+                        .gas_limit
+                        != ChainParams::default().gas_limit
             }),
         ]
     }

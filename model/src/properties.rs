@@ -47,7 +47,7 @@ pub(crate) fn of(model: &RecoveryModel) -> Vec<Property<RecoveryModel>> {
             HEALTHY_IS_NOT_SEALED,
             |model: &RecoveryModel, state: &RecoveryModelState| {
                 let members = &state.nodes[..model.bounds.initial_member_count];
-                state.was_quorum_lost || members.iter().all(|node| node.sealed() == 0)
+                state.was_initial_quorum_lost || members.iter().all(|node| node.sealed() == 0)
             },
         ));
         properties.push(Property::always(
@@ -82,7 +82,7 @@ pub(crate) fn of(model: &RecoveryModel) -> Vec<Property<RecoveryModel>> {
             },
         ));
     }
-    if bounds.rounds_in_epoch_0 > 0 && bounds.has_certificates {
+    if bounds.rounds_in_epoch_0 > 0 && bounds.members_append_by_certificate {
         properties.push(Property::sometimes(
             "a certificate completed after the seal is handed over",
             |model: &RecoveryModel, state: &RecoveryModelState| {
@@ -190,20 +190,23 @@ fn staging(model: &RecoveryModel) -> Vec<Property<RecoveryModel>> {
         properties.push(Property::sometimes(
             "a take-over signs what was staged before it",
             |_, state: &RecoveryModelState| {
-                state.signed_ballot_mask & 4 > 0 && state.drafts[2].original_ballot < 3
+                state.signed_ballot_mask & 4 > 0
+                    && state.drafts_by_ballot[2].original_draft_ballot < 3
             },
         ));
         properties.push(Property::sometimes(
             "a take-over signs its own draft",
             |_, state: &RecoveryModelState| {
-                state.signed_ballot_mask & 4 > 0 && state.drafts[2].original_ballot == 3
+                state.signed_ballot_mask & 4 > 0
+                    && state.drafts_by_ballot[2].original_draft_ballot == 3
             },
         ));
         if model.bounds.second_registry_ballot_count > 1 {
             properties.push(Property::sometimes(
                 "a second start of a take-over goes on with the draft of the first registry",
                 |_, state: &RecoveryModelState| {
-                    state.signed_ballot_mask & 4 > 0 && state.drafts[2].original_ballot == 1
+                    state.signed_ballot_mask & 4 > 0
+                        && state.drafts_by_ballot[2].original_draft_ballot == 1
                 },
             ));
         }
@@ -304,7 +307,8 @@ fn nothing_above_the_base(model: &RecoveryModel, state: &RecoveryModelState) -> 
 fn one_record_per_number(model: &RecoveryModel, state: &RecoveryModelState) -> bool {
     model.records(state).all(|(_, record)| {
         model.records(state).all(|(_, other)| {
-            record.new_epoch != other.new_epoch || record.original_ballot == other.original_ballot
+            record.new_epoch != other.new_epoch
+                || record.original_draft_ballot == other.original_draft_ballot
         })
     })
 }

@@ -34,20 +34,20 @@ pub enum Report {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RebuildState {
     /// Whether each node lies.
-    pub lies: Vec<bool>,
+    pub is_liar_by_node: Vec<bool>,
     /// The last report of each node.
-    pub reports: Vec<Option<Report>>,
+    pub last_report_by_node: Vec<Option<Report>>,
     /// The records that the store has learned, oldest first.
-    pub learned: Vec<Report>,
+    pub records_learned_by_store: Vec<Report>,
 }
 
 /// The model: one world, and the broken rule.
 #[derive(Clone, Copy, Debug)]
 pub struct Rebuild {
     /// Validators of each epoch.
-    pub members: usize,
+    pub validators_per_epoch: usize,
     /// The quorum rule of the genesis.
-    pub quorum: QuorumRule,
+    pub quorum_rule: QuorumRule,
     /// The broken rule.
     pub mutant: Mutant,
 }
@@ -55,15 +55,15 @@ pub struct Rebuild {
 impl Rebuild {
     /// Returns the number of nodes: the validators of all epochs, and one that never had a seat.
     fn nodes(&self) -> usize {
-        self.members + MISSED + 1
+        self.validators_per_epoch + MISSED + 1
     }
 
     fn validators(&self, epoch: usize) -> Range<usize> {
-        epoch..epoch + self.members
+        epoch..epoch + self.validators_per_epoch
     }
 
     fn tolerated(&self) -> usize {
-        self.quorum.byzantine_faults(self.members)
+        self.quorum_rule.byzantine_faults(self.validators_per_epoch)
     }
 }
 
@@ -73,22 +73,27 @@ impl Model for Rebuild {
 
     fn init_states(&self) -> Vec<RebuildState> {
         let states = (0..1u32 << self.nodes()).map(|liars| RebuildState {
-            lies: (0..self.nodes())
+            is_liar_by_node: (0..self.nodes())
                 .map(|node| liars >> node & 1 == 1)
                 .collect(),
-            reports: vec![None; self.nodes()],
-            learned: Vec::new(),
+            last_report_by_node: vec![None; self.nodes()],
+            records_learned_by_store: Vec::new(),
         });
         let is_tolerated = |state: &RebuildState| {
-            let liars = |epoch| self.validators(epoch).filter(|node| state.lies[*node]);
+            let liars = |epoch| {
+                self.validators(epoch)
+                    .filter(|node| state.is_liar_by_node[*node])
+            };
             (0..=MISSED).all(|epoch| liars(epoch).count() <= self.tolerated())
         };
         states.filter(is_tolerated).collect()
     }
 
     fn actions(&self, state: &RebuildState, actions: &mut Vec<Self::Action>) {
-        for (node, lies) in state.lies.iter().enumerate() {
-            actions.extend((state.learned.len() < MISSED).then_some((node, Report::True)));
+        for (node, lies) in state.is_liar_by_node.iter().enumerate() {
+            actions.extend(
+                (state.records_learned_by_store.len() < MISSED).then_some((node, Report::True)),
+            );
             actions.extend(lies.then_some((node, Report::Forged)));
         }
     }
@@ -98,16 +103,23 @@ impl Model for Rebuild {
         last: &RebuildState,
         (node, report): Self::Action,
     ) -> Option<RebuildState> {
-        let has_seat = self.validators(last.learned.len()).contains(&node);
-        if last.learned.contains(&Report::Forged) || !rules::report_counts(self.mutant, has_seat) {
+        let has_seat = self
+            .validators(last.records_learned_by_store.len())
+            .contains(&node);
+        if last.records_learned_by_store.contains(&Report::Forged)
+            || !rules::report_counts(self.mutant, has_seat)
+        {
             return None;
         }
         let mut state = last.clone();
-        state.reports[node] = Some(report);
-        let agreeing = state.reports.iter().filter(|other| **other == Some(report));
+        state.last_report_by_node[node] = Some(report);
+        let agreeing = state
+            .last_report_by_node
+            .iter()
+            .filter(|other| **other == Some(report));
         if rules::successor_is_learned(self.mutant, agreeing.count(), self.tolerated()) {
-            state.learned.push(report);
-            state.reports.fill(None);
+            state.records_learned_by_store.push(report);
+            state.last_report_by_node.fill(None);
         }
         Some(state)
     }
@@ -115,10 +127,11 @@ impl Model for Rebuild {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::<Self>::always(ONLY_TRUE_RECORDS, |_, state| {
-                !state.learned.contains(&Report::Forged)
+                !state.records_learned_by_store.contains(&Report::Forged)
             }),
             Property::<Self>::sometimes(CATCHES_UP, |_, state| {
-                state.learned == [Report::True; MISSED] && state.lies.contains(&true)
+                state.records_learned_by_store == [Report::True; MISSED]
+                    && state.is_liar_by_node.contains(&true)
             }),
         ]
     }

@@ -49,7 +49,7 @@ pub struct RestartState {
     /// The whole site was lost once.
     pub was_site_lost: bool,
     /// Who signed the restart record; `None` until it is signed.
-    pub record_signer: Option<ModelledRestartSigner>,
+    pub restart_record_signer: Option<ModelledRestartSigner>,
     /// Old validators that voted above the base in the old epoch, one bit each.
     pub old_epoch_voter_mask: u8,
     /// Old validators that voted in the new epoch, one bit each.
@@ -97,7 +97,7 @@ impl Model for RestartModel {
         vec![RestartState {
             old_validators: [node; MEMBERS],
             was_site_lost: false,
-            record_signer: None,
+            restart_record_signer: None,
             old_epoch_voter_mask: 0,
             new_epoch_voter_mask: 0,
             has_new_epoch_block: false,
@@ -134,10 +134,10 @@ impl Model for RestartModel {
             RestartEvent::Return(node) => state.old_validators[node].is_up = true,
             RestartEvent::Decide => decide(&mut state),
             RestartEvent::Sign(signer) => {
-                state.record_signer = state.record_signer.or(Some(signer))
+                state.restart_record_signer = state.restart_record_signer.or(Some(signer));
             }
             RestartEvent::Continue => {
-                if state.record_signer.is_some() {
+                if state.restart_record_signer.is_some() {
                     state.has_new_epoch_block = true;
                     // If old validators may be seated, the first one votes, or a copy of its key
                     // does.
@@ -147,9 +147,9 @@ impl Model for RestartModel {
             }
             RestartEvent::Hear(node) => {
                 let is_approved = self.has_offline_keys
-                    && state.record_signer == Some(ModelledRestartSigner::Operators);
+                    && state.restart_record_signer == Some(ModelledRestartSigner::Operators);
                 let node = &mut state.old_validators[node];
-                if state.record_signer.is_some() && node.is_up {
+                if state.restart_record_signer.is_some() && node.is_up {
                     node.has_left_old_chain |= if node.has_blocks_above_base {
                         rules::restart_stops(self.mutant, is_approved)
                     } else {
@@ -165,7 +165,7 @@ impl Model for RestartModel {
     fn properties(&self) -> Vec<Property<Self>> {
         vec![
             Property::always(NOBODY_LEAVES, |_, state: &RestartState| {
-                let is_stolen = state.record_signer == Some(ModelledRestartSigner::Thief);
+                let is_stolen = state.restart_record_signer == Some(ModelledRestartSigner::Thief);
                 !is_stolen
                     || state
                         .old_validators

@@ -482,7 +482,7 @@ pub fn votes_for_params(
             .is_some_and(|request| request.new_values.permissions_administrator.is_some()),
         Mutant::RulesRemovalUnguarded => change
             .request()
-            .and_then(|request| request.new_values.account_rules)
+            .and_then(|request| request.new_values.account_rules_contract)
             .is_some_and(|contract| contract.non_zero().is_none()),
         Mutant::WaitingRevokes => *change == ParamsChange::Revoke,
         _ => false,

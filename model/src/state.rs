@@ -290,7 +290,7 @@ pub struct Draft {
     /// The last block of the handover is final by the record, not by a certificate.
     pub is_last_block_adopted: bool,
     /// The ballot of the original draft, of which this one may be a copy.
-    pub original_ballot: u8,
+    pub original_draft_ballot: u8,
 }
 
 /// A state of the whole model.
@@ -301,7 +301,7 @@ pub struct RecoveryModelState {
     /// The one block that a quorum prevoted, per epoch and round.
     pub polka_by_epoch_and_round: [[Value; 2]; 2],
     /// Drafts by their ballot, minus one.
-    pub drafts: [Draft; MAX_BALLOTS],
+    pub drafts_by_ballot: [Draft; MAX_BALLOTS],
     /// Ballots whose draft is signed as a record, one bit each.
     pub signed_ballot_mask: u8,
     /// The current ballot of each registry; 0 before its first.
@@ -309,7 +309,7 @@ pub struct RecoveryModelState {
     /// Registries with a ballot that the lease has named, one bit each.
     pub lease_named_registry_mask: u8,
     /// The quorum of epoch 0 was unreachable once.
-    pub was_quorum_lost: bool,
+    pub was_initial_quorum_lost: bool,
     /// A node sealed although too few nodes were reachable for a quorum of the new set.
     pub has_sealed_in_vain: bool,
     /// A property was violated when votes of an old epoch were dropped.
@@ -341,13 +341,13 @@ impl Hash for RecoveryModelState {
         let [drafts, rest] = &mut words[MAX_NODES..] else {
             unreachable!("two words are left")
         };
-        for draft in self.drafts {
+        for draft in self.drafts_by_ballot {
             let word = u64::from(draft.new_epoch)
                 | u64::from(draft.previous_epoch) << 2
                 | u64::from(draft.block_at_first_height) << 4
                 | u64::from(draft.block_at_second_height) << 6
                 | u64::from(draft.is_last_block_adopted) << 8
-                | u64::from(draft.original_ballot) << 9;
+                | u64::from(draft.original_draft_ballot) << 9;
             *drafts = *drafts << 16 | word;
         }
 
@@ -359,7 +359,7 @@ impl Hash for RecoveryModelState {
             self.remaining_wipes_and_rollbacks,
             self.synced_learner_count,
             self.ballot_progress_at_crash,
-            u8::from(self.was_quorum_lost),
+            u8::from(self.was_initial_quorum_lost),
             u8::from(self.has_sealed_in_vain),
             u8::from(self.was_extended_after_seal) | u8::from(self.had_conflicting_votes) << 1,
         ] {
@@ -405,7 +405,7 @@ impl Representative for RecoveryModelState {
         for polka in mirrored.polka_by_epoch_and_round.as_flattened_mut() {
             *polka = other_block(*polka);
         }
-        for draft in &mut mirrored.drafts {
+        for draft in &mut mirrored.drafts_by_ballot {
             draft.block_at_first_height = other_block(draft.block_at_first_height);
             draft.block_at_second_height = other_block(draft.block_at_second_height);
         }

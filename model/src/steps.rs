@@ -150,11 +150,11 @@ impl Model for RecoveryModel {
         let mut state = RecoveryModelState {
             nodes,
             polka_by_epoch_and_round: [[0; 2]; 2],
-            drafts: [Draft::default(); 3],
+            drafts_by_ballot: [Draft::default(); 3],
             signed_ballot_mask: 0,
             current_ballot_by_registry: [0; 2],
             lease_named_registry_mask: 0,
-            was_quorum_lost: false,
+            was_initial_quorum_lost: false,
             has_sealed_in_vain: false,
             had_conflicting_votes: false,
             was_extended_after_seal: false,
@@ -167,7 +167,7 @@ impl Model for RecoveryModel {
                 members + u8::from(self.bounds.has_planned_record),
                 node_count,
             ],
-            are_blocks_interchangeable: self.bounds.blocks_per_height == 2
+            are_blocks_interchangeable: self.bounds.distinct_blocks_per_height == 2
                 && !self.bounds.has_planned_record,
         };
         if self.bounds.starts_with_members_locked {
@@ -292,7 +292,7 @@ impl RecoveryModel {
                 if round != node.round(epoch) || node.precommit(epoch, round) > 0 {
                     continue;
                 }
-                for value in 1..=self.bounds.blocks_per_height {
+                for value in 1..=self.bounds.distinct_blocks_per_height {
                     if self.has_polka(state, epoch, round, value) {
                         steps.push(RecoveryModelStep::Lock {
                             node: index,
@@ -311,14 +311,14 @@ impl RecoveryModel {
         };
         let follows_epoch = self.is_member(state, index, epoch) || self.is_planned_member(index);
         let has_intact_volume = node.wiped() == 0 && node.rolled_back() == 0;
-        let may_commit = self.bounds.has_certificates
+        let may_commit = self.bounds.members_append_by_certificate
             && is_at_voted_height
             && follows_epoch
             && has_intact_volume
             && !self.is_liar(index)
             && node.epoch() == epoch;
         if may_commit {
-            for value in 1..=self.bounds.blocks_per_height {
+            for value in 1..=self.bounds.distinct_blocks_per_height {
                 if self.is_certified(state, epoch, value) {
                     steps.push(RecoveryModelStep::Commit {
                         node: index,
@@ -397,7 +397,7 @@ impl RecoveryModel {
             }
         }
 
-        for (ballot, draft) in (1..).zip(state.drafts) {
+        for (ballot, draft) in (1..).zip(state.drafts_by_ballot) {
             let awaits_draft = draft.new_epoch > node.epoch() && node.is_in_draft(ballot);
             let is_learner = !self.is_member(state, index, draft.previous_epoch);
             let is_silent_in_old_epoch = node.sealed() > draft.previous_epoch || is_learner;
@@ -435,7 +435,8 @@ impl RecoveryModel {
             let has_block = |other: &PackedNodeState| {
                 let staged = other.staged();
                 let is_same_draft = |staged: u8| {
-                    state.drafts[usize::from(staged) - 1].original_ballot == record.original_ballot
+                    state.drafts_by_ballot[usize::from(staged) - 1].original_draft_ballot
+                        == record.original_draft_ballot
                 };
                 other.first() == record.block_at_first_height
                     || (staged > 0 && is_same_draft(staged))
@@ -621,7 +622,7 @@ impl RecoveryModel {
             steps.push(RecoveryModelStep::Name { registry });
         }
 
-        let draft = state.drafts[usize::from(current) - 1];
+        let draft = state.drafts_by_ballot[usize::from(current) - 1];
         if draft.new_epoch == 0 {
             let drafts = self.drafts(state, current).into_iter();
             steps.extend(drafts.map(|drafted| RecoveryModelStep::Draft {
@@ -630,7 +631,7 @@ impl RecoveryModel {
             }));
         }
 
-        for (ballot, draft) in (1..).zip(state.drafts) {
+        for (ballot, draft) in (1..).zip(state.drafts_by_ballot) {
             let awaits_signature = draft.new_epoch > epoch
                 && self.is_staged(draft.previous_epoch)
                 && self.registry_of_ballot(ballot) == registry

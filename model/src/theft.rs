@@ -53,12 +53,12 @@ pub struct TheftBounds {
     /// legitimate, so only forced records are tried.
     pub has_offline_keys: bool,
     /// Failures of nodes, at any moment.
-    pub max_failures: u8,
+    pub max_node_failures: u8,
     /// Failed nodes that come back.
     pub max_restarts: u8,
     /// How often a validator may be cut off from all others. A validator that is cut off comes
     /// back.
-    pub max_cuts: u8,
+    pub max_validator_isolations: u8,
 }
 
 /// Nodes that have caught up and hold no seat at the start: one for each of two failures.
@@ -70,17 +70,17 @@ pub const FOUR: TheftBounds = TheftBounds {
     initial_member_count: 4,
     quorum_rule: QuorumRule::Byzantine,
     has_offline_keys: true,
-    max_failures: 2,
+    max_node_failures: 2,
     max_restarts: 1,
-    max_cuts: 1,
+    max_validator_isolations: 1,
 };
 
 /// One validator, which cannot be replaced.
 pub const ONE: TheftBounds = TheftBounds {
     name: "stolen authority, n = 1",
     initial_member_count: 1,
-    max_failures: 0,
-    max_cuts: 0,
+    max_node_failures: 0,
+    max_validator_isolations: 0,
     ..FOUR
 };
 
@@ -88,7 +88,7 @@ pub const ONE: TheftBounds = TheftBounds {
 pub const TWO: TheftBounds = TheftBounds {
     name: "stolen authority, n = 2",
     initial_member_count: 2,
-    max_failures: 1,
+    max_node_failures: 1,
     ..ONE
 };
 
@@ -96,7 +96,7 @@ pub const TWO: TheftBounds = TheftBounds {
 pub const THREE: TheftBounds = TheftBounds {
     name: "stolen authority, n = 3",
     initial_member_count: 3,
-    max_failures: 2,
+    max_node_failures: 2,
     ..ONE
 };
 
@@ -112,7 +112,7 @@ pub const MAJORITY_OF_TWO: TheftBounds = TheftBounds {
 pub const MAJORITY_OF_THREE: TheftBounds = TheftBounds {
     name: "stolen authority, majority of 3",
     quorum_rule: QuorumRule::Majority,
-    max_failures: 1,
+    max_node_failures: 1,
     ..THREE
 };
 
@@ -120,8 +120,8 @@ pub const MAJORITY_OF_THREE: TheftBounds = TheftBounds {
 /// loss was accepted.
 pub const RETURNING_QUORUM: TheftBounds = TheftBounds {
     name: "stolen authority, a quorum returns",
-    max_failures: 0,
-    max_cuts: 2,
+    max_node_failures: 0,
+    max_validator_isolations: 2,
     ..MAJORITY_OF_THREE
 };
 
@@ -129,7 +129,7 @@ pub const RETURNING_QUORUM: TheftBounds = TheftBounds {
 pub const MAJORITY_OF_FOUR: TheftBounds = TheftBounds {
     name: "stolen authority, majority of 4",
     quorum_rule: QuorumRule::Majority,
-    max_cuts: 0,
+    max_validator_isolations: 0,
     ..FOUR
 };
 
@@ -139,7 +139,7 @@ pub const MAJORITY_OF_FOUR: TheftBounds = TheftBounds {
 pub const WITHOUT_OFFLINE_KEYS: TheftBounds = TheftBounds {
     name: "stolen authority, no offline keys",
     has_offline_keys: false,
-    max_cuts: 0,
+    max_validator_isolations: 0,
     ..FOUR
 };
 
@@ -165,7 +165,7 @@ pub struct HonestNode {
     /// The node lacks the newest change of the validators.
     pub lacks_newest_validator_change: bool,
     /// The node obeys only the successor of the stolen key.
-    pub obeys_successor: bool,
+    pub obeys_successor_authority: bool,
     /// The node held a seat before, and lost it.
     pub has_lost_seat: bool,
     /// Whether the node's chain contradicts a forced record.
@@ -234,7 +234,7 @@ pub struct TheftState {
     /// Seats of keys that belong to no node.
     pub nodeless_seats: usize,
     /// The holders of the offline keys have appointed a successor.
-    pub is_successor_appointed: bool,
+    pub is_successor_authority_appointed: bool,
     /// A record of the successor is in force.
     pub is_successor_record_in_force: bool,
     /// The change delay of the thief's first records is over.
@@ -242,11 +242,11 @@ pub struct TheftState {
     /// The record in force has the highest possible number, so no record can follow it.
     pub are_epoch_numbers_exhausted: bool,
     /// Failures that may still happen.
-    pub remaining_failures: u8,
+    pub remaining_node_failures: u8,
     /// Restarts that may still happen.
     pub remaining_restarts: u8,
     /// Cuts that may still happen.
-    pub remaining_cuts: u8,
+    pub remaining_validator_isolations: u8,
     /// Why the history ends here.
     pub ending: Option<TheftEnding>,
 }
@@ -292,13 +292,13 @@ impl TheftModel {
             honest_nodes: nodes.collect(),
             stolen_seats: 0,
             nodeless_seats: 0,
-            is_successor_appointed: false,
+            is_successor_authority_appointed: false,
             is_successor_record_in_force: false,
             is_change_delay_over: false,
             are_epoch_numbers_exhausted: false,
-            remaining_failures: self.bounds.max_failures,
+            remaining_node_failures: self.bounds.max_node_failures,
             remaining_restarts: self.bounds.max_restarts,
-            remaining_cuts: self.bounds.max_cuts,
+            remaining_validator_isolations: self.bounds.max_validator_isolations,
             ending: None,
         }
     }

@@ -30,7 +30,7 @@ pub const EXITS_SHORTEN: &str = "a node seals early after two exits";
 const MEMBERS: usize = 4;
 /// The full veto, in ticks.
 const FULL_VETO_TICKS: u8 = 3;
-/// The index of this connection in [`VetoState::links`], like the two constants below.
+/// The index of this connection in [`VetoState::member_links`], like the two constants below.
 const NODE_TO_WITNESS: usize = 0;
 const NODE_TO_OTHERS: [usize; 2] = [1, 2];
 const WITNESS_TO_OTHERS: [usize; 2] = [3, 4];
@@ -60,7 +60,7 @@ pub enum MemberLinkState {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct VetoState {
     /// The connections.
-    pub links: [MemberLinkState; 5],
+    pub member_links: [MemberLinkState; 5],
     /// Whether the witness is sealed.
     pub is_witness_sealed: bool,
     /// For each of the two others, whether the witness's last heartbeat reported its exit.
@@ -109,14 +109,15 @@ impl SealVetoModel {
 
     /// Returns whether the node and the witness agree on enough exits to leave no quorum.
     fn exits_are_proven(self, state: &VetoState) -> bool {
-        let exits_seen_by_node = NODE_TO_OTHERS.map(|index| self.is_exit(state.links[index]));
+        let exits_seen_by_node =
+            NODE_TO_OTHERS.map(|index| self.is_exit(state.member_links[index]));
         let required_exits = match self.0 {
             Mutant::OneExitSuffices => 1,
             _ => fewest_survivors(MEMBERS),
         };
 
-        let hears_witness =
-            state.links[NODE_TO_WITNESS] == MemberLinkState::Up || self.0 == Mutant::StaleWitness;
+        let hears_witness = state.member_links[NODE_TO_WITNESS] == MemberLinkState::Up
+            || self.0 == Mutant::StaleWitness;
         let witness_agrees = |other: usize| {
             (hears_witness && state.exits_reported_by_witness[other])
                 || self.0 == Mutant::LoneWitness
@@ -147,7 +148,7 @@ impl SealVetoModel {
 
     /// Returns the state one tick later.
     fn tick(self, last: &VetoState, is_block_due: bool) -> VetoState {
-        let links = last.links.map(|link| match link {
+        let links = last.member_links.map(|link| match link {
             MemberLinkState::Closing => MemberLinkState::Closed,
             MemberLinkState::Closed => MemberLinkState::Refused,
             link => link,
@@ -180,7 +181,7 @@ impl SealVetoModel {
                 .any(|index| links[*index] == MemberLinkState::Refused)
         };
         VetoState {
-            links,
+            member_links: links,
             is_witness_sealed: last.is_witness_sealed,
             exits_reported_by_witness: match links[NODE_TO_WITNESS] {
                 MemberLinkState::Up => WITNESS_TO_OTHERS.map(|index| self.is_exit(links[index])),
@@ -204,9 +205,9 @@ fn is_heard(link: MemberLinkState) -> bool {
 fn hears_quorum(state: &VetoState, witness_counts: bool) -> bool {
     let others = NODE_TO_OTHERS
         .iter()
-        .filter(|index| is_heard(state.links[**index]))
+        .filter(|index| is_heard(state.member_links[**index]))
         .count();
-    let witness = witness_counts && is_heard(state.links[NODE_TO_WITNESS]);
+    let witness = witness_counts && is_heard(state.member_links[NODE_TO_WITNESS]);
     1 + others + usize::from(witness) >= quorum(MEMBERS)
 }
 
@@ -216,7 +217,7 @@ impl Model for SealVetoModel {
 
     fn init_states(&self) -> Vec<VetoState> {
         let state = |is_witness_sealed| VetoState {
-            links: [MemberLinkState::Up; 5],
+            member_links: [MemberLinkState::Up; 5],
             is_witness_sealed,
             exits_reported_by_witness: [false; 2],
             ticks_since_block: 0,
@@ -231,7 +232,7 @@ impl Model for SealVetoModel {
     fn actions(&self, state: &VetoState, events: &mut Vec<VetoEvent>) {
         events.extend([false, true].map(|is_block_due| VetoEvent::Tick { is_block_due }));
 
-        for (index, link) in state.links.into_iter().enumerate() {
+        for (index, link) in state.member_links.into_iter().enumerate() {
             // Two cases are left out because they make no difference: how the connection to the
             // witness ends, and relays on the witness's connections as well as on the node's.
             let next: &[MemberLinkState] = match link {
@@ -252,7 +253,7 @@ impl Model for SealVetoModel {
             VetoEvent::Tick { is_block_due } => self.tick(last, is_block_due),
             VetoEvent::Change(index, link) => {
                 let mut state = *last;
-                state.links[index] = link;
+                state.member_links[index] = link;
                 state
             }
         })

@@ -28,7 +28,7 @@ where
 /// Checks that the chain forks, and prints how.
 fn forks(restores: EtcdRestoreScenario, mutant: Mutant) {
     let builder = FailoverModel {
-        max_terms: TERMS,
+        max_leadership_terms: TERMS,
         restore_scenario: restores,
         mutant,
     }
@@ -44,7 +44,7 @@ fn forks(restores: EtcdRestoreScenario, mutant: Mutant) {
 #[test]
 fn replicas_sign_one_record_through_failovers_and_a_restore() {
     let model = FailoverModel {
-        max_terms: TERMS + u8::from(env::var_os("AXOLOTL_MODEL_LARGE").is_some()),
+        max_leadership_terms: TERMS + u8::from(env::var_os("AXOLOTL_MODEL_LARGE").is_some()),
         restore_scenario: EtcdRestoreScenario::Noticeable,
         mutant: Mutant::None,
     };

@@ -11,8 +11,8 @@ use stateright::{Checker, Model};
 fn misled(quorum: QuorumRule, mutant: Mutant) -> Vec<usize> {
     let is_misled = |&members: &usize| {
         let model = Rebuild {
-            members,
-            quorum,
+            validators_per_epoch: members,
+            quorum_rule: quorum,
             mutant,
         };
         let checker = model.checker().spawn_dfs().join();

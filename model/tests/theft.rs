@@ -61,7 +61,9 @@ fn a_registry_key_thief_displaces_no_live_validator_of_four_and_the_chain_still_
         );
     }
     // The documented limit: a seat for each failure, until more seats are the thief's than validators may lie.
-    let overrun = found.shortest_overrun.expect("the limit was reached");
+    let overrun = found
+        .shortest_path_to_overrun
+        .expect("the limit was reached");
     println!("  {:?} after {overrun:?}", TheftEnding::Overrun);
     let silenced = overrun
         .iter()
@@ -80,7 +82,7 @@ fn small_validator_sets_heal_despite_a_stolen_registry_key() {
         theft::MAJORITY_OF_FOUR,
     ] {
         let found = holds(world);
-        assert_eq!(found.shortest_overrun, None, "{}", world.name);
+        assert_eq!(found.shortest_path_to_overrun, None, "{}", world.name);
     }
 }
 

@@ -236,8 +236,8 @@ async fn metrics_text(State(admin): State<AdminState>) -> Response {
 struct StatusBody {
     #[serde(flatten)]
     status: NodeSelfStatus,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    republishing: Option<String>,
+    #[serde(rename = "republishing", skip_serializing_if = "Option::is_none")]
+    republishing_warning: Option<String>,
 }
 
 /// The node's own view of itself
@@ -257,7 +257,7 @@ async fn node_status(State(admin): State<AdminState>) -> Response {
             let republishing = admin.republishing_warning.as_ref().map(ToString::to_string);
             Json(StatusBody {
                 status,
-                republishing,
+                republishing_warning: republishing,
             })
             .into_response()
         }

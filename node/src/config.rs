@@ -60,28 +60,37 @@ pub struct NodeArgs {
     #[arg(long, env = "NODE_ID", add = ManagedNodeMark::PerNode)]
     node_id: Option<NodeId>,
     /// Act as the initial leader at genesis; set `true` on at most one node.
-    #[arg(long, env = "IS_LEADER", default_value = "false", action = ArgAction::Set)]
+    #[arg(long = "is-leader", env = "IS_LEADER", default_value = "false", action = ArgAction::Set)]
     #[arg(value_parser = value::boolean(), add = ManagedNodeMark::PerNode)]
-    is_leader: bool,
+    #[arg(id = "is_leader", value_name = "IS_LEADER")]
+    is_initial_leader: bool,
     /// Peer-to-peer (libp2p) port.
-    #[arg(long, env = "PORT", default_value = "50051")]
+    #[arg(
+        id = "port",
+        value_name = "PORT",
+        long = "port",
+        env = "PORT",
+        default_value = "50051"
+    )]
     #[arg(value_parser = value::port(), add = ManagedNodeMark::PerNode)]
-    port: u16,
+    p2p_port: u16,
     /// HTTP port for /livez, /readyz, /metrics and /status.
     #[arg(long, env = "HTTP_PORT", default_value = "8080")]
     #[arg(value_parser = value::port(), add = ManagedNodeMark::PerNode)]
     http_port: u16,
     /// File with the token required to read /metrics and /status; if unset, no token is required. Reloaded without a restart.
-    #[arg(long, env = "READ_TOKEN_FILE", add = InputFileMark::File, add = SecurityMark)]
-    read_token_file: Option<PathBuf>,
+    #[arg(long = "read-token-file", env = "READ_TOKEN_FILE", add = InputFileMark::File, add = SecurityMark)]
+    #[arg(id = "read_token_file", value_name = "READ_TOKEN_FILE")]
+    monitoring_token_file: Option<PathBuf>,
     /// JSON-RPC port.
     #[arg(long, env = "RPC_PORT", default_value = "8545")]
     #[arg(value_parser = value::port(), add = ManagedNodeMark::PerNode)]
     rpc_port: u16,
     /// Allowed CORS origins for JSON-RPC, comma-separated: `local` (this machine), origins such as https://app.example,
     /// `*` (all) or `none`. Browser wallets are always allowed.
-    #[arg(long, env = "RPC_CORS", default_value = "local", add = SecurityMark)]
-    rpc_cors: AllowedOrigins,
+    #[arg(long = "rpc-cors", env = "RPC_CORS", default_value = "local", add = SecurityMark)]
+    #[arg(id = "rpc_cors", value_name = "RPC_CORS")]
+    rpc_cors_origins: AllowedOrigins,
     #[command(flatten)]
     rpc: rpc::RpcArgs,
     /// File whose first line is the password of the node's key; a new key is encrypted with it.
@@ -105,9 +114,9 @@ pub struct NodeArgs {
     #[command(flatten)]
     follow: follow::FollowArgs,
     /// Discover admitted peers through the registry: `true` or `false`.
-    #[arg(long, env = "AUTO_DISCOVER", default_value = "true", action = ArgAction::Set)]
-    #[arg(value_parser = value::boolean())]
-    auto_discover: bool,
+    #[arg(long = "auto-discover", env = "AUTO_DISCOVER", default_value = "true", action = ArgAction::Set)]
+    #[arg(id = "auto_discover", value_name = "AUTO_DISCOVER", value_parser = value::boolean())]
+    should_discover_peers: bool,
     /// File with the join token, which admits a new node key to the registry.
     #[arg(long, env = "JOIN_TOKEN_FILE")]
     #[arg(add = InputFileMark::File, add = ManagedNodeMark::PerNode, add = HelmValueMark(""))]
@@ -121,17 +130,20 @@ pub struct NodeArgs {
     genesis_file: Option<PathBuf>,
     /// Expected SHA-256 of the genesis, as printed by `axolotl genesis show`; any other genesis is rejected. If unset,
     /// the first start trusts the response from REGISTRY_URL.
-    #[arg(long, env = "GENESIS_HASH")]
+    #[arg(long = "genesis-hash", env = "GENESIS_HASH")]
     #[arg(value_parser = value::parsed::<Hash>("64 hexadecimal digits, as `axolotl genesis show` prints them"), add = SecurityMark)]
-    genesis_hash: Option<Hash>,
+    #[arg(id = "genesis_hash", value_name = "GENESIS_HASH")]
+    pinned_genesis_hash: Option<Hash>,
     /// Comma-separated peer IDs to allow in addition to members and registered nodes, such as observers on a chain
     /// without a registry.
-    #[arg(long, env = "ALLOW_PEERS", value_delimiter = ',', value_parser = checks::peer_id)]
-    allow_peers: Vec<PublicKey>,
+    #[arg(long = "allow-peers", env = "ALLOW_PEERS", value_delimiter = ',', value_parser = checks::peer_id)]
+    #[arg(id = "allow_peers", value_name = "ALLOW_PEERS")]
+    extra_allowed_peers: Vec<PublicKey>,
     /// `validator` or `observer`. An observer follows the chain and serves reads, and is never promoted to validator.
-    #[arg(long, env = "ROLE", default_value = "validator")]
+    #[arg(long = "role", env = "ROLE", default_value = "validator")]
     #[arg(value_parser = value::choice(&[("validator", Role::Validator), ("observer", Role::Observer)]), add = ManagedNodeMark::PerNode)]
-    role: Role,
+    #[arg(id = "role", value_name = "ROLE")]
+    requested_role: Role,
     /// Data directory: key, logs and state.
     #[arg(long, env = "DATA_DIR", default_value = "data", add = ManagedNodeMark::PerNode)]
     data_dir: PathBuf,
@@ -140,45 +152,58 @@ pub struct NodeArgs {
     #[arg(value_parser = value::time(INTERVALS))]
     heartbeat_interval: Duration,
     /// Report a stall to the registry after this long with pending work but no new block.
-    #[arg(long, env = "CONSENSUS_TIMEOUT", default_value = "10s")]
+    #[arg(
+        long = "consensus-timeout",
+        env = "CONSENSUS_TIMEOUT",
+        default_value = "10s"
+    )]
     #[arg(value_parser = value::time(INTERVALS))]
-    consensus_timeout: Duration,
+    #[arg(id = "consensus_timeout", value_name = "CONSENSUS_TIMEOUT")]
+    stall_report_timeout: Duration,
     /// Interval between integrity checks of all blocks and the state store; corrupt blocks are fetched again from
     /// peers.
-    #[arg(long, env = "SCRUB_INTERVAL", default_value = "24h")]
+    #[arg(long = "scrub-interval", env = "SCRUB_INTERVAL", default_value = "24h")]
     #[arg(value_parser = value::time(INTERVALS))]
-    scrub_interval: Duration,
+    #[arg(id = "scrub_interval", value_name = "SCRUB_INTERVAL")]
+    storage_scrub_interval: Duration,
     /// Most old blocks per second that a node backfills. By default it is limited only while the chain is busy.
-    #[arg(long, env = "BACKFILL_RATE")]
-    backfill_rate: Option<NonZeroU32>,
+    #[arg(long = "backfill-rate", env = "BACKFILL_RATE")]
+    #[arg(id = "backfill_rate", value_name = "BACKFILL_RATE")]
+    backfill_blocks_per_second: Option<NonZeroU32>,
     /// How a node that is far behind catches up: `full` executes every block, `snapshot` uses state sync and backfills
     /// the blocks, `auto` picks the faster one (always `full` on an archive node). A follower also acts as with `full`
     /// after its first sync, unless it is more than HISTORY_BLOCKS behind.
-    #[arg(long, env = "SYNC", default_value = "auto", value_parser = value::choice(&SYNC_MODES))]
-    sync: SyncMode,
+    #[arg(long = "sync", env = "SYNC", default_value = "auto", value_parser = value::choice(&SYNC_MODES))]
+    #[arg(id = "sync", value_name = "SYNC")]
+    sync_mode: SyncMode,
     /// Trusted block for state sync without a registry, as `height:hash`: state is accepted only from a peer whose
     /// blocks link to it. Use a recent block, since all later ones are read.
     #[arg(long, env = "TRUSTED_BLOCK")]
     trusted_block: Option<TrustedBlock>,
     /// Number of blocks to retain with their receipts, or `all`; older ones are pruned once no other node needs them.
-    #[arg(long, env = "HISTORY_BLOCKS", default_value = "all")]
-    history_blocks: HistoryBlocksArg,
+    #[arg(long = "history-blocks", env = "HISTORY_BLOCKS", default_value = "all")]
+    #[arg(id = "history_blocks", value_name = "HISTORY_BLOCKS")]
+    block_retention: HistoryBlocksArg,
     /// Size budget for the data directory, such as `100g`; unlimited if unset. Above it the node prunes old blocks that the
     /// registry's full copies hold. Full copies and archive nodes ignore it.
-    #[arg(long, env = "DATA_BUDGET", value_parser = value::size(16 << 20))]
-    data_budget: Option<u64>,
+    #[arg(long = "data-budget", env = "DATA_BUDGET", value_parser = value::size(16 << 20))]
+    #[arg(id = "data_budget", value_name = "DATA_BUDGET")]
+    data_dir_budget_bytes: Option<u64>,
     /// Retention of historical state for calls, balances and proofs: a duration such as `30m`, a number of blocks, or
     /// `all` (archive node). The minimum is 128 blocks. If unset, `30m`, or a day on a development chain.
-    #[arg(long, env = "STATE_HISTORY")]
-    state_history: Option<StateHistoryArg>,
+    #[arg(long = "state-history", env = "STATE_HISTORY")]
+    #[arg(id = "state_history", value_name = "STATE_HISTORY")]
+    state_history_retention: Option<StateHistoryArg>,
     /// Index transactions by address, for explorers: `true` or `false`; if unset, observers, followers and the nodes of a
     /// development chain do. If enabled later, indexing starts at the current block.
-    #[arg(long, env = "ADDRESS_INDEX", value_parser = value::boolean())]
-    address_index: Option<bool>,
+    #[arg(long = "address-index", env = "ADDRESS_INDEX", value_parser = value::boolean())]
+    #[arg(id = "address_index", value_name = "ADDRESS_INDEX")]
+    should_index_by_address: Option<bool>,
     /// Memory that the node plans for, such as `2g`; caches of a large state use what exceeds 320 MiB. If unset, the limit
     /// of its container, or `512m`.
-    #[arg(long, env = "MEMORY_BUDGET", value_parser = value::size(64 << 20))]
-    memory_budget: Option<u64>,
+    #[arg(long = "memory-budget", env = "MEMORY_BUDGET", value_parser = value::size(64 << 20))]
+    #[arg(id = "memory_budget", value_name = "MEMORY_BUDGET")]
+    memory_budget_bytes: Option<u64>,
     /// Maximum number of transactions in the pool. If unset, 20000, and more at a raised gas limit as far as the memory budget allows.
     #[arg(long, env = "MEMPOOL_MAX_TRANSACTIONS")]
     #[arg(value_parser = value::at_least(1_usize))]
@@ -189,8 +214,9 @@ pub struct NodeArgs {
     mempool_max_per_sender: usize,
     /// Termination log path. After a failure that rules out a restart, the node writes the reason there and exits 0.
     /// Kubernetes reads /dev/termination-log.
-    #[arg(long, env = "END_MESSAGE_FILE", add = ManagedNodeMark::PerNode)]
-    end_message_file: Option<PathBuf>,
+    #[arg(long = "end-message-file", env = "END_MESSAGE_FILE", add = ManagedNodeMark::PerNode)]
+    #[arg(id = "end_message_file", value_name = "END_MESSAGE_FILE")]
+    fatal_error_file: Option<PathBuf>,
     /// Exit code when the disk is full, so that a supervisor can tell that from a crash. The registry expects 28.
     #[arg(long, env = "DISK_FULL_EXIT_CODE", default_value = "1")]
     #[arg(value_parser = value::parsed::<NonZeroU8>("a number from 1 to 255"), add = ManagedNodeMark::PerNode)]
@@ -201,8 +227,9 @@ pub struct NodeArgs {
     #[arg(long, env = "LOG_FORMAT", default_value = "text")]
     log_format: LogFormat,
     /// Log filter, such as `info` or `axolotl_rpc=debug`.
-    #[arg(long, env = "RUST_LOG", default_value = "info", value_parser = parse_filter)]
-    log: String,
+    #[arg(long = "log", env = "RUST_LOG", default_value = "info", value_parser = parse_filter)]
+    #[arg(id = "log", value_name = "LOG")]
+    log_filter: String,
 }
 
 /// How the node reaches the registry and is admitted by it.
@@ -232,7 +259,7 @@ pub struct Config {
     /// Listen address of the read-only HTTP server.
     pub http_address: SocketAddr,
     /// The token that `/metrics` and `/status` require, if any.
-    pub read_token: Option<TokenFile>,
+    pub monitoring_token: Option<TokenFile>,
     /// File with the password of the node's key, if it has one.
     pub key_password_file: Option<PathBuf>,
     /// File to which the node writes the reason for a failure that rules out a restart.
@@ -242,7 +269,7 @@ pub struct Config {
     /// Listen address of JSON-RPC.
     pub rpc_address: SocketAddr,
     /// Web pages that may use JSON-RPC.
-    pub rpc_origins: AllowedOrigins,
+    pub rpc_cors_origins: AllowedOrigins,
     /// Limits of the JSON-RPC server.
     pub rpc_limits: RpcLimits,
     /// Who may call JSON-RPC, and which methods.
@@ -274,9 +301,9 @@ pub struct Config {
     /// Data directory.
     pub data_dir: PathBuf,
     /// Time without a block after which a failure of consensus is reported.
-    pub consensus_timeout: Duration,
+    pub stall_report_timeout: Duration,
     /// Time between two checks of all blocks and the state store.
-    pub scrub_interval: Duration,
+    pub storage_scrub_interval: Duration,
     /// Maximum number of old blocks that are backfilled per second.
     pub backfill_blocks_per_second: Option<NonZeroU32>,
     /// How a node that is far behind catches up.
@@ -286,7 +313,7 @@ pub struct Config {
     /// Which blocks are kept.
     pub block_retention: BlockRetention,
     /// Which old state and indexes are kept.
-    pub lookups: LookupSettings,
+    pub state_history_and_indexes: LookupSettings,
     /// Memory that the node plans for, in bytes.
     pub memory_budget_bytes: u64,
     /// Maximum number of transactions in the pool. With `None`, it depends on the gas limit.
@@ -294,7 +321,7 @@ pub struct Config {
     /// Maximum number of transactions of one sender in the pool.
     pub mempool_max_per_sender: usize,
     /// Where traces go, if anywhere.
-    pub traces: Option<TraceSettings>,
+    pub trace_export: Option<TraceSettings>,
     /// Format of log lines.
     pub log_format: LogFormat,
     /// Log filter.
@@ -334,13 +361,13 @@ impl NodeArgs {
             }
         }
 
-        if let Some(hash) = self.genesis_hash {
+        if let Some(hash) = self.pinned_genesis_hash {
             faults.load("DATA_DIR", Some(&self.data_dir), |directory| {
                 checks::stored_genesis(directory, hash)
             });
         }
         faults.load("GENESIS_FILE", file.as_deref(), |file| {
-            checks::genesis_file(file, self.genesis_hash)
+            checks::genesis_file(file, self.pinned_genesis_hash)
         });
         file
     }
@@ -348,7 +375,7 @@ impl NodeArgs {
     /// Checks that a follower can tell its chain from any other, and has no setting that applies
     /// only to peers.
     fn check_follower(&self, has_genesis: bool, faults: &mut ConfigurationFaults) {
-        if !has_genesis && self.genesis_hash.is_none() && self.trusted_block.is_none() {
+        if !has_genesis && self.pinned_genesis_hash.is_none() && self.trusted_block.is_none() {
             faults.conflict(
                 &["FOLLOW", "GENESIS_HASH", "TRUSTED_BLOCK"],
                 "FOLLOW needs GENESIS_HASH or TRUSTED_BLOCK, or an upstream could give this node any chain; the hash is in the output of \
@@ -369,7 +396,7 @@ impl NodeArgs {
             ),
             (
                 "DATA_BUDGET",
-                self.data_budget.is_some(),
+                self.data_dir_budget_bytes.is_some(),
                 "a budget needs the registry's permits, so use HISTORY_BLOCKS",
             ),
         ];
@@ -402,11 +429,11 @@ impl Service for NodeArgs {
         faults: &mut ConfigurationFaults,
     ) -> Option<Config> {
         faults.distinct_ports(&[
-            ("PORT", self.port),
+            ("PORT", self.p2p_port),
             ("HTTP_PORT", self.http_port),
             ("RPC_PORT", self.rpc_port),
         ]);
-        if self.data_budget.is_some() && self.history_blocks.0.is_some() {
+        if self.data_dir_budget_bytes.is_some() && self.block_retention.0.is_some() {
             faults.add("HISTORY_BLOCKS and DATA_BUDGET are both set; choose one (only DATA_BUDGET preserves full copies of the chain)");
         }
         if let Some(Err(fault)) = self.key_password_file.as_deref().map(password::check) {
@@ -415,16 +442,18 @@ impl Service for NodeArgs {
         let genesis_file = self.check_identity(faults);
 
         let bind = self.bind_addr;
-        let state_history = self.state_history.map(|StateHistoryArg(kept)| kept);
+        let state_history = self
+            .state_history_retention
+            .map(|StateHistoryArg(kept)| kept);
         let is_follower = self.follow.is_follower();
 
         // A genesis that comes from an upstream and is not pinned is proven only by the hashes of
         // all blocks up to the trusted one. Such a follower must not skip blocks by state sync.
         let is_genesis_unproven = is_follower
             && self.trusted_block.is_some()
-            && self.genesis_hash.is_none()
+            && self.pinned_genesis_hash.is_none()
             && genesis_file.is_none();
-        let sync = match (self.sync, state_history, self.history_blocks.0) {
+        let sync = match (self.sync_mode, state_history, self.block_retention.0) {
             _ if is_genesis_unproven => SyncMode::Full,
             // State sync would leave an archive node without the earlier states.
             (SyncMode::Auto, Some(StateHistoryRetention::All), None) => SyncMode::Full,
@@ -437,22 +466,25 @@ impl Service for NodeArgs {
         let mut advertised_hosts = advertised_hosts.split_terminator(',').map(str::to_owned);
 
         Some(Config {
-            serves_followers: self.follow.serve_followers.or(is_follower.then_some(true)),
+            serves_followers: self
+                .follow
+                .should_serve_followers
+                .or(is_follower.then_some(true)),
             follow_settings: self.follow.settings(sources, faults),
             node_id: self.node_id.or_else(default_label),
-            is_initial_leader: self.is_leader,
-            p2p_address: SocketAddr::new(bind, self.port),
+            is_initial_leader: self.is_initial_leader,
+            p2p_address: SocketAddr::new(bind, self.p2p_port),
             http_address: SocketAddr::new(bind, self.http_port),
             rpc_address: SocketAddr::new(bind, self.rpc_port),
-            read_token: faults.load(
+            monitoring_token: faults.load(
                 "READ_TOKEN_FILE",
-                self.read_token_file.as_deref(),
+                self.monitoring_token_file.as_deref(),
                 TokenFile::open_plain,
             ),
-            fatal_error_file: self.end_message_file,
+            fatal_error_file: self.fatal_error_file,
             disk_full_exit_code: self.disk_full_exit_code,
             key_password_file: self.key_password_file,
-            rpc_origins: self.rpc_cors,
+            rpc_cors_origins: self.rpc_cors_origins,
             rpc_limits: self.rpc.limits(),
             rpc_access: self.rpc.access(faults),
             rpc_tls: self.rpc.tls(faults),
@@ -468,38 +500,40 @@ impl Service for NodeArgs {
             registry: self.registry_url.map(|url| RegistrySettings {
                 url,
                 url_settings_file: registry_file::file_with_url(sources),
-                discovers_peers: self.auto_discover,
+                discovers_peers: self.should_discover_peers,
                 join_token_file: self.join_token_file,
                 heartbeat_interval: self.heartbeat_interval,
             }),
             bootstrap_peers: self.bootstrap_peers,
             genesis_file,
-            pinned_genesis_hash: self.genesis_hash,
-            extra_allowed_peers: self.allow_peers,
-            requested_role: self.role,
+            pinned_genesis_hash: self.pinned_genesis_hash,
+            extra_allowed_peers: self.extra_allowed_peers,
+            requested_role: self.requested_role,
             data_dir: self.data_dir,
-            consensus_timeout: self.consensus_timeout,
-            scrub_interval: self.scrub_interval,
-            backfill_blocks_per_second: self.backfill_rate,
+            stall_report_timeout: self.stall_report_timeout,
+            storage_scrub_interval: self.storage_scrub_interval,
+            backfill_blocks_per_second: self.backfill_blocks_per_second,
             sync_mode: sync,
             trusted_block: self.trusted_block,
             block_retention: BlockRetention::of(
-                self.history_blocks,
-                self.data_budget,
+                self.block_retention,
+                self.data_dir_budget_bytes,
                 state_history,
             ),
-            lookups: LookupSettings {
+            state_history_and_indexes: LookupSettings {
                 state_history,
                 has_address_index: self
-                    .address_index
-                    .or((self.role == Role::Observer || is_follower).then_some(true)),
+                    .should_index_by_address
+                    .or((self.requested_role == Role::Observer || is_follower).then_some(true)),
             },
-            memory_budget_bytes: self.memory_budget.unwrap_or_else(memory::default_budget),
+            memory_budget_bytes: self
+                .memory_budget_bytes
+                .unwrap_or_else(memory::default_budget),
             mempool_max_transactions: self.mempool_max_transactions,
             mempool_max_per_sender: self.mempool_max_per_sender,
-            traces: self.traces.settings(),
+            trace_export: self.traces.settings(),
             log_format: self.log_format,
-            log_filter: self.log,
+            log_filter: self.log_filter,
         })
     }
 }

@@ -46,7 +46,7 @@ use crate::config::FollowSettings;
 struct Upstream {
     endpoint: UpstreamClient,
     /// Interrupts the upstream's polling task when the upstream becomes the primary, or is banned.
-    promoted_or_banned: Notify,
+    promotion_or_ban_signal: Notify,
 }
 
 /// The upstreams of a follower, and what is known of them.
@@ -75,7 +75,7 @@ impl Follower {
             .into_iter()
             .map(|endpoint| Upstream {
                 endpoint,
-                promoted_or_banned: Notify::new(),
+                promotion_or_ban_signal: Notify::new(),
             });
 
         Ok(Arc::new(Self {

@@ -31,7 +31,7 @@ pub(crate) struct NodeHealthSources {
     /// Readiness as `/readyz` reports it, which ignores brief lapses.
     pub(crate) readiness: watch::Receiver<Readiness>,
     /// What the registry last reported, if the node has a registry.
-    pub(crate) registry: Option<RegistryStatusPoller>,
+    pub(crate) registry_status_poller: Option<RegistryStatusPoller>,
 }
 
 impl NodeHealthSources {
@@ -41,7 +41,7 @@ impl NodeHealthSources {
         let observations = observe(self, &status);
 
         status.conditions = Some(observations.conditions());
-        status.view = Some(Box::new(observations.view));
+        status.chain_view = Some(Box::new(observations.chain_view));
         status
     }
 }
@@ -49,10 +49,10 @@ impl NodeHealthSources {
 fn observe(health: &NodeHealthSources, status: &NodeSelfStatus) -> NodeObservations {
     let node = &*health.node;
     let head = node.chain.head();
-    let set = &head.validators;
+    let set = &head.next_block_validators;
     let unready = health.readiness.borrow().unready_reason();
     let outlook = health
-        .registry
+        .registry_status_poller
         .as_ref()
         .map(RegistryStatusPoller::latest)
         .unwrap_or_default();
@@ -76,24 +76,25 @@ fn observe(health: &NodeHealthSources, status: &NodeSelfStatus) -> NodeObservati
     let certificate_expiry = node.rpc_certificate_expiry.due(SystemTime::now());
 
     NodeObservations {
-        label: status.node_id.clone(),
+        node_id: status.node_id.clone(),
         seat,
         epoch: set.epoch(),
-        unready,
-        unfit: status.unfit_reason.clone(),
-        stall: status.chain_halt.as_deref().cloned(),
+        unready_reason: unready,
+        unfit_to_vote_reason: status.unfit_to_vote_reason.clone(),
+        chain_halt: status.chain_halt.as_deref().cloned(),
         disk: disk_space(node.data_dir.path()),
-        certificate_expiry: certificate_expiry.map(|end| format_rfc3339_seconds(end).to_string()),
-        registry_failure: outlook.last_failure,
-        view: ChainView {
+        due_tls_certificate_expiry: certificate_expiry
+            .map(|end| format_rfc3339_seconds(end).to_string()),
+        registry_call_error: outlook.last_failure,
+        chain_view: ChainView {
             is_follower: evidence.is_follower,
             head_timestamp: head.header.timestamp,
-            owner: seat_owner.or(outlook.last_owner),
+            node_owner: seat_owner.or(outlook.last_owner),
             quorum: set.quorum(),
             validators,
-            proposal,
+            governance_proposal: proposal,
             awaited_owners: awaited_owners.unwrap_or_default(),
-            registry: outlook.view,
+            registry_view: outlook.view,
         },
     }
 }
@@ -118,7 +119,7 @@ impl VoteEvidence<'_> {
                 owner: set.seat(key).map(|seat| seat.owner.clone()),
                 is_reachable: *key == self.status.public_key
                     || self.status.reachable_peers.contains(key),
-                voting: if set.is_vacant(key) {
+                has_voted_recently: if set.is_vacant(key) {
                     Some(false)
                 } else {
                     self.is_voting(key)
@@ -139,7 +140,7 @@ impl VoteEvidence<'_> {
         }
 
         let is_this_node = *validator == status.public_key;
-        if is_this_node && !status.voting {
+        if is_this_node && !status.is_voting {
             return Some(false);
         }
         if !self.is_receiving_blocks {
@@ -195,7 +196,7 @@ fn open_proposal(
         change_description: describe(set, &signed.record),
         state,
         approved_by,
-        waits_for,
+        waiting_reason: waits_for,
     };
     Some((proposal, awaited_owners))
 }

@@ -43,7 +43,7 @@ pub(crate) enum HistoryRequest {
 pub(crate) struct HistoryRetention {
     configured_retention: BlockRetention,
     data_dir: Arc<DataDir>,
-    is_full_copy: AtomicBool,
+    is_full_history_copy: AtomicBool,
     /// The size of the data directory when it was last measured.
     data_dir_bytes: AtomicU64,
     requests: mpsc::Sender<HistoryRequest>,
@@ -67,7 +67,7 @@ impl HistoryRetention {
             configured_retention: configured,
             data_dir_bytes: AtomicU64::new(data_bytes(data.path())),
             data_dir: data,
-            is_full_copy: is_full_copy.into(),
+            is_full_history_copy: is_full_copy.into(),
             requests,
         };
         (history, request_receiver)
@@ -82,7 +82,7 @@ impl HistoryRetention {
 
     /// Returns whether the node has promised to keep every block.
     pub(crate) fn is_full_copy(&self) -> bool {
-        self.is_full_copy.load(Ordering::Acquire)
+        self.is_full_history_copy.load(Ordering::Acquire)
     }
 
     /// Promises to be a full copy. The promise is durable before it is reported. Must not run
@@ -92,7 +92,7 @@ impl HistoryRetention {
             self.data_dir
                 .write_record(FULL_COPY_RECORD, &[])
                 .context("cannot store the designation as a full copy")?;
-            self.is_full_copy.store(true, Ordering::Release);
+            self.is_full_history_copy.store(true, Ordering::Release);
             tracing::info!("designated as a full copy: this node keeps every block from now on");
         }
         Ok(())

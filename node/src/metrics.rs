@@ -54,7 +54,7 @@ pub struct NodeMetricsSample {
     /// Highest head that a peer reported.
     pub highest_peer_height: Height,
     /// The accounts that state sync has received; 0 if no state sync is running.
-    pub state_sync_accounts: u64,
+    pub state_sync_accounts_received: u64,
     /// The base fee of the head, in wei.
     pub base_fee_wei: u64,
     /// Rounds that ended without a decision, by proposer.
@@ -62,7 +62,7 @@ pub struct NodeMetricsSample {
     /// Time for which transactions have waited without a block.
     pub transaction_wait_time: Duration,
     /// The progress of state sync, from 0 to 1; 1 if no state sync is running.
-    pub state_sync_ratio: f64,
+    pub state_sync_progress_ratio: f64,
 }
 
 /// The node's conditions, in the same metric as the registry's.
@@ -93,28 +93,28 @@ struct NodeGauges {
     height: IntegerGauge,
     highest_peer_height: IntegerGauge,
     oldest_block: IntegerGauge,
-    state_sync_accounts: IntegerGauge,
+    state_sync_accounts_received: IntegerGauge,
     base_fee_wei: Gauge<f64, AtomicU64>,
     epoch: IntegerGauge,
     round: IntegerGauge,
     transaction_wait_time: SecondsGauge,
-    peers: IntegerGauge,
+    connected_peers: IntegerGauge,
     reachable_peers: IntegerGauge,
     pool_transactions: IntegerGauge,
     is_validator: IntegerGauge,
     is_voting: IntegerGauge,
     is_syncing: IntegerGauge,
-    state_sync_ratio: Gauge<f64, AtomicU64>,
+    state_sync_progress_ratio: Gauge<f64, AtomicU64>,
     misbehaving_validators: IntegerGauge,
     damaged_blocks: IntegerGauge,
     proposal_faults: Family<FaultLabels, Counter>,
     missed_rounds: Family<ValidatorLabel, Counter>,
     round_trip_times: Family<ValidatorLabel, SecondsGauge>,
     vote_latencies: Family<ValidatorLabel, SecondsGauge>,
-    votes_missing: Family<ValidatorLabel, SecondsGauge>,
+    votes_missing_durations: Family<ValidatorLabel, SecondsGauge>,
     resident_memory_bytes: IntegerGauge,
-    data_bytes: IntegerGauge,
-    data_free_bytes: IntegerGauge,
+    data_dir_bytes: IntegerGauge,
+    data_disk_free_bytes: IntegerGauge,
 }
 
 impl NodeGauges {
@@ -136,7 +136,7 @@ impl NodeGauges {
             (
                 "axolotl_copied_accounts",
                 "Accounts received by state sync; 0 when none is running",
-                &self.state_sync_accounts,
+                &self.state_sync_accounts_received,
             ),
             ("axolotl_epoch", "Epoch of the next block", &self.epoch),
             (
@@ -144,7 +144,7 @@ impl NodeGauges {
                 "Round of the height being decided",
                 &self.round,
             ),
-            ("axolotl_peers", "Connected peers", &self.peers),
+            ("axolotl_peers", "Connected peers", &self.connected_peers),
             (
                 "axolotl_peers_reachable",
                 "Peers that answered a ping within 5 s",
@@ -188,12 +188,12 @@ impl NodeGauges {
             (
                 "axolotl_data_bytes",
                 "Size of the files in the data directory",
-                &self.data_bytes,
+                &self.data_dir_bytes,
             ),
             (
                 "axolotl_data_free_bytes",
                 "Free space of the disk with the data directory",
-                &self.data_free_bytes,
+                &self.data_disk_free_bytes,
             ),
         ];
         for (name, help, gauge) in integer_gauges {
@@ -216,7 +216,7 @@ impl NodeGauges {
             "axolotl_state_copied_ratio",
             &[],
             "Progress of state sync, 0 to 1; 1 when none is running",
-            self.state_sync_ratio.clone(),
+            self.state_sync_progress_ratio.clone(),
         );
         catalog.gauge(
             "axolotl_validator_round_trip_seconds",
@@ -246,7 +246,7 @@ impl NodeGauges {
             "axolotl_consensus_votes_missing_seconds",
             &["validator"],
             "Time since this validator's votes stopped arriving at this node while those of others arrive; 0 while they arrive",
-            self.votes_missing.clone(),
+            self.votes_missing_durations.clone(),
         );
     }
 
@@ -257,23 +257,25 @@ impl NodeGauges {
         self.height.set(status.height.0);
         self.highest_peer_height.set(sample.highest_peer_height.0);
         self.oldest_block.set(status.oldest_block.0);
-        self.state_sync_accounts.set(sample.state_sync_accounts);
+        self.state_sync_accounts_received
+            .set(sample.state_sync_accounts_received);
         self.base_fee_wei.set(sample.base_fee_wei as f64);
         self.epoch.set(status.epoch.0);
         self.round.set(status.round.0.into());
         self.transaction_wait_time
             .set(sample.transaction_wait_time.as_secs_f64());
-        self.peers.set(status.peer_count as u64);
+        self.connected_peers.set(status.peer_count as u64);
         self.reachable_peers
             .set(status.reachable_peers.len() as u64);
         self.pool_transactions.set(status.tx_pool_size as u64);
         self.is_validator.set(status.is_validator.into());
-        self.is_voting.set(status.voting.into());
+        self.is_voting.set(status.is_voting.into());
         self.is_syncing.set(status.syncing.into());
-        self.state_sync_ratio.set(sample.state_sync_ratio);
+        self.state_sync_progress_ratio
+            .set(sample.state_sync_progress_ratio);
         self.misbehaving_validators
             .set(status.equivocators.len() as u64);
-        self.damaged_blocks.set(status.damaged_blocks as u64);
+        self.damaged_blocks.set(status.damaged_block_count as u64);
         self.set_latencies(&status.validator_latencies);
 
         // The engine keeps the totals, so the counters are overwritten instead of incremented.
@@ -284,11 +286,11 @@ impl NodeGauges {
         }
 
         // Clear the old series, so that validators of earlier epochs disappear.
-        self.votes_missing.clear();
+        self.votes_missing_durations.clear();
         for report in &status.received_votes {
             let validator = [("validator", report.validator.to_string())];
             let missing = Duration::from_millis(report.votes_missing_for_ms.unwrap_or(0));
-            let gauge = self.votes_missing.get_or_create(&validator);
+            let gauge = self.votes_missing_durations.get_or_create(&validator);
             gauge.set(missing.as_secs_f64());
         }
 
@@ -356,10 +358,10 @@ impl Metrics {
 
         let resident = proc_fs::resident_bytes(std::process::id());
         self.gauges.resident_memory_bytes.set(resident.unwrap_or(0));
-        self.gauges.data_bytes.set(data_bytes(&self.data_dir));
+        self.gauges.data_dir_bytes.set(data_bytes(&self.data_dir));
         if let Ok(disk) = rustix::fs::statvfs(&self.data_dir) {
             let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-            self.gauges.data_free_bytes.set(free);
+            self.gauges.data_disk_free_bytes.set(free);
         }
 
         to_text(&registry)

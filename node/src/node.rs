@@ -119,7 +119,7 @@ impl Node {
             public_key: self.public_key,
             peer_id: self.public_key.peer_id(),
             volume_id: self.volume_id,
-            incarnation: self.incarnation,
+            data_directory_start_count: self.incarnation,
             software_version: env!("CARGO_PKG_VERSION").to_owned(),
             supported_versions: VERSIONS,
             chain_id: Some(spec.chain.id.0),
@@ -130,15 +130,15 @@ impl Node {
             epoch: engine.epoch,
             forks: self.chain.forks().unwrap_or_default(),
             round: engine.round,
-            leader: head.block_builder,
-            is_validator: engine.is_validator && engine.unfit_reason.is_none(),
+            head_block_builder: head.block_builder,
+            is_validator: engine.is_validator && engine.unfit_to_vote_reason.is_none(),
             chain_halt: halted.filter(|halt| halt.last_block_height == head.height()),
-            voting: engine.is_voting && hung.is_none(),
-            unfit_reason: engine
-                .unfit_reason
+            is_voting: engine.is_voting && hung.is_none(),
+            unfit_to_vote_reason: engine
+                .unfit_to_vote_reason
                 .or(hung)
                 .map(|why| Notice::new(why.code(), why)),
-            sealed_epoch: engine.sealed_epoch,
+            sealed_epoch: engine.highest_sealed_epoch,
             pending_record_epoch: engine.newest_pending_record_epoch,
             pending_records: engine
                 .pending_records
@@ -150,7 +150,7 @@ impl Node {
             genesis_height: self.chain.origin(),
             oldest_block: self.chain.oldest_block(),
             oldest_state_height: self.chain.oldest_state(),
-            damaged_blocks,
+            damaged_block_count: damaged_blocks,
             syncing,
             is_ready_for_transactions: readiness == Readiness::Ready,
             peer_count: self
@@ -165,7 +165,7 @@ impl Node {
             received_votes: self.vote_reports(),
             validator_latencies: self.latency_reports(),
             conditions: None,
-            view: None,
+            chain_view: None,
         }
     }
 
@@ -230,16 +230,16 @@ impl Node {
 
     /// Returns the open proposal, as a heartbeat reports it.
     pub(crate) fn proposal(&self) -> Option<GovernanceProposalReport> {
-        let change = self.open_proposal(&self.chain.head().validators)?;
+        let change = self.open_proposal(&self.chain.head().next_block_validators)?;
         let PendingRecordReport {
             record_hash,
-            waits_for,
+            reason_not_voting_yet: waits_for,
             ..
         } = self.report(&change);
         Some(GovernanceProposalReport {
             record_hash,
             approvals: change.signed_record.approvals.clone(),
-            waits_for,
+            reason_not_voting_yet: waits_for,
         })
     }
 
@@ -255,7 +255,7 @@ impl Node {
         PendingRecordReport::new(
             &change.signed_record,
             hash,
-            &self.chain.head().validators,
+            &self.chain.head().next_block_validators,
             waits_for,
         )
     }
@@ -265,7 +265,7 @@ impl Node {
         let elapsed_ms = |at: Instant| at.elapsed().as_millis() as u64;
         let report = |arrival: &engine::VoteArrival| VoteReport {
             validator: arrival.validator,
-            last_vote_height: arrival.height,
+            last_vote_height: arrival.highest_voted_height,
             last_vote_age_ms: elapsed_ms(arrival.last_seen_at),
             votes_missing_for_ms: arrival.behind_others_since.map(elapsed_ms),
         };
@@ -283,7 +283,7 @@ impl Node {
         let micros = |time: Duration| time.as_micros() as u64;
         let report = |arrival: &engine::VoteArrival| LatencyReport {
             validator: arrival.validator,
-            round_trip_us: arrival.round_trip.map(micros),
+            round_trip_us: arrival.round_trip_time.map(micros),
             median_prevote_delay_us: arrival.prevote_delay.map(micros),
         };
 
@@ -291,7 +291,7 @@ impl Node {
         arrivals
             .iter()
             .filter(|arrival| arrival.validator != self.public_key)
-            .filter(|arrival| arrival.round_trip.is_some() || arrival.prevote_delay.is_some())
+            .filter(|arrival| arrival.round_trip_time.is_some() || arrival.prevote_delay.is_some())
             .map(report)
             .collect()
     }
@@ -352,7 +352,7 @@ impl Node {
         NodeMetricsSample {
             status,
             highest_peer_height: self.highest_known(),
-            state_sync_accounts: copied.map_or(0, |copied| copied.received_accounts),
+            state_sync_accounts_received: copied.map_or(0, |copied| copied.received_accounts),
             missed_rounds_by_proposer: missed_rounds,
             base_fee_wei: self
                 .chain
@@ -363,7 +363,7 @@ impl Node {
             transaction_wait_time: work_pending_since.map_or(Duration::ZERO, |since| {
                 since.elapsed().saturating_sub(self.min_block_interval())
             }),
-            state_sync_ratio: match self.catching_up() {
+            state_sync_progress_ratio: match self.catching_up() {
                 Some(CatchUpProgress::State { percent, .. }) => f64::from(percent) / 100.0,
                 _ => 1.0,
             },
@@ -399,7 +399,7 @@ impl Node {
     pub(crate) fn readiness(&self) -> Readiness {
         let head = self.chain.head();
         let connected = self.network.connected();
-        let validators = &head.validators;
+        let validators = &head.next_block_validators;
         let is_validator = validators.contains(&self.public_key);
         let connected_validators = connected
             .iter()

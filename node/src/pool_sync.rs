@@ -28,14 +28,14 @@ pub(crate) async fn run(
     mut readiness: watch::Receiver<Readiness>,
 ) -> anyhow::Result<()> {
     let mut heads = node.chain.subscribe();
-    let mut validators_at_last_copy = Arc::clone(&node.chain.head().validators);
+    let mut validators_at_last_copy = Arc::clone(&node.chain.head().next_block_validators);
     let mut was_behind = true;
     let mut next_catch_up_copy_at = Instant::now();
 
     loop {
         readiness.wait_for(Readiness::has_caught_up).await?;
 
-        let validators = Arc::clone(&node.chain.head().validators);
+        let validators = Arc::clone(&node.chain.head().next_block_validators);
         let asks_all = was_behind && Instant::now() >= next_catch_up_copy_at;
         let copies = sources(
             node.network.connected(),
@@ -71,7 +71,7 @@ pub(crate) async fn run(
 
         // Wait for a new epoch, for the node to fall behind, or until a postponed copy is due.
         tokio::select! {
-            changed = heads.wait_for(|head| head.validators.epoch() != validators_at_last_copy.epoch()) => drop(changed?),
+            changed = heads.wait_for(|head| head.next_block_validators.epoch() != validators_at_last_copy.epoch()) => drop(changed?),
             changed = readiness.wait_for(|state| !state.has_caught_up()) => {
                 changed?;
                 was_behind = true;

@@ -131,7 +131,7 @@ impl Pruner {
             .filter(|peer| peer.is_connected)
             .filter_map(|peer| {
                 let status = peer.status.as_ref()?;
-                Some((peer.key, status.oldest_height..=status.height))
+                Some((peer.key, status.oldest_held_height..=status.height))
             })
             .collect()
     }
@@ -145,7 +145,10 @@ impl Pruner {
             return Some(head.height());
         }
 
-        let validator_sets = [Some(&*head.validators), head.previous_validators.as_deref()];
+        let validator_sets = [
+            Some(&*head.next_block_validators),
+            head.ended_epoch_validators.as_deref(),
+        ];
         if self.node.history_retention.budget().is_some() {
             self.validator_heads.forget_replaced(&validator_sets);
         }

@@ -225,8 +225,8 @@ async fn fetch(
     let block = source.blocks(height, 1).await.ok()?.pop()?;
     let receipts = source.receipts(height, 1).await;
     let mut found = UnverifiedBlock {
-        block: block.encoded_block,
-        proof: block.proof,
+        encoded_block: block.encoded_block,
+        proof: block.finality_proof,
         receipts: receipts.unwrap_or_default().pop(),
         revert_reasons: None,
     };

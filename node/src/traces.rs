@@ -38,7 +38,13 @@ async fn trace_join(
     mut readiness: watch::Receiver<Readiness>,
 ) {
     let is_restart = node.incarnation > 1;
-    if is_restart || node.chain.head().validators.contains(&node.public_key) {
+    if is_restart
+        || node
+            .chain
+            .head()
+            .next_block_validators
+            .contains(&node.public_key)
+    {
         return;
     }
 
@@ -68,7 +74,7 @@ async fn trace_join(
     let caught_up_at = record_span(TraceStage::CatchUp, registered_at);
 
     let mut heads = node.chain.subscribe();
-    let seated = heads.wait_for(|head| head.validators.contains(&node.public_key));
+    let seated = heads.wait_for(|head| head.next_block_validators.contains(&node.public_key));
     if seated.await.is_ok() {
         record_span(TraceStage::Seat, caught_up_at);
     }

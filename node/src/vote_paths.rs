@@ -64,7 +64,7 @@ fn perform(node: &Node, step: RepairStep) {
 /// Collects what this node currently sees of its own votes and those of the other validators.
 fn observe(node: &Node) -> VoteObservations {
     let head = node.chain.head();
-    let validators = &head.validators;
+    let validators = &head.next_block_validators;
     let arrivals = node.engine.vote_arrivals();
     let peers = node.network.peers();
     let is_voting = node.engine.status().borrow().is_voting;
@@ -90,7 +90,7 @@ fn observe(node: &Node) -> VoteObservations {
                 .sealed_epoch
                 .is_some_and(|sealed| sealed >= status.epoch);
             let is_caught_up = status.height.0 + MAX_VOTER_LAG_BLOCKS >= head.height().0;
-            !status.is_unfit && !is_sealed && is_caught_up
+            !status.is_unfit_to_vote && !is_sealed && is_caught_up
         });
 
         ValidatorObservation {
@@ -104,7 +104,7 @@ fn observe(node: &Node) -> VoteObservations {
         }
     });
 
-    let is_decided = |arrival: &VoteArrival| arrival.height <= head.height();
+    let is_decided = |arrival: &VoteArrival| arrival.highest_voted_height <= head.height();
     let last_vote_at = arrivals
         .votes
         .iter()
@@ -112,8 +112,8 @@ fn observe(node: &Node) -> VoteObservations {
         .max();
 
     VoteObservations {
-        last_own_vote: arrivals.last_signed.filter(|_| is_voting),
-        quiet_since: last_vote_at.filter(|_| arrivals.votes.iter().all(is_decided)),
+        last_own_vote: arrivals.last_own_vote_signed.filter(|_| is_voting),
+        all_validators_idle_since: last_vote_at.filter(|_| arrivals.votes.iter().all(is_decided)),
         quorum_size: validators.quorum(),
         other_validators: others.collect(),
     }

@@ -55,7 +55,7 @@ pub struct AlertSettings {
     /// The minimum severity of the alerts that are sent.
     pub min_severity: Severity,
     /// Shortens the delays of alerts, for tests.
-    pub timer_divisor: u32,
+    pub test_delay_divisor: u32,
 }
 
 impl fmt::Debug for AlertSettings {
@@ -72,7 +72,8 @@ impl fmt::Debug for AlertSettings {
 /// that the store is lost.
 pub async fn run(registry: Registry, settings: AlertSettings, started: u64) {
     let (queue, alerts) = mpsc::channel(QUEUE);
-    let book = AlertBook::new(settings.min_severity).with_timer_divisor(settings.timer_divisor);
+    let book =
+        AlertBook::new(settings.min_severity).with_timer_divisor(settings.test_delay_divisor);
     let sender = match AlertSender::new(settings) {
         Ok(sender) => sender,
         Err(error) => {

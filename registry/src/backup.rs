@@ -15,9 +15,11 @@ use crate::{service::wall_ms, store::StoreCopy};
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Contents {
     /// When the backup was taken, in milliseconds since 1970.
-    pub made_ms: u64,
+    #[serde(rename = "made_ms")]
+    pub taken_at_unix_ms: u64,
     /// The appointment of the authority key, if the genesis names a different key.
-    pub appointment: Option<Box<Appointment>>,
+    #[serde(rename = "appointment")]
+    pub authority_appointment: Option<Box<Appointment>>,
     /// Everything in the store.
     pub store: StoreCopy,
     /// The settings, with the files that they name. Backups of earlier releases lack them.
@@ -34,8 +36,8 @@ pub fn encrypted(
     settings: Option<SavedSettings>,
 ) -> Vec<u8> {
     let contents = Contents {
-        made_ms: wall_ms(),
-        appointment,
+        taken_at_unix_ms: wall_ms(),
+        authority_appointment: appointment,
         store,
         settings,
     };

@@ -25,7 +25,7 @@ pub struct BackgroundTaskSetup {
     /// Interval of the reconciler.
     pub reconcile_interval: Duration,
     /// Whether the recovery lease is in the store, which replicas share.
-    pub has_stored_lease: bool,
+    pub is_recovery_lease_in_store: bool,
     /// The command that signs records, if the authority key is kept outside the registry.
     pub signing_command: Option<SigningCommand>,
     /// Where alerts go.
@@ -52,7 +52,7 @@ impl BackgroundTaskSetup {
 
             // Set up the lease before the recovery task starts, because a recovery must wait for
             // the lease.
-            if self.has_stored_lease {
+            if self.is_recovery_lease_in_store {
                 registry.renew_stored_lease().await?;
                 tasks.spawn(registry.clone().keep_stored_lease().boxed());
                 if runtime.keeps_lease() {

@@ -135,12 +135,12 @@ struct RegistryTimeSeries {
     runtime_errors: Family<CodeLabel, Counter>,
     runtime_responded: IntGauge,
     alert_deliveries: Family<ResultLabel, Counter>,
-    replacement_seconds: Histogram,
+    node_replacement_seconds: Histogram,
     recovery_seconds: Histogram,
     warnings: Family<CodeLabel, IntGauge>,
     conditions: Family<ConditionLabels, IntGauge>,
     healing_blocked: Family<CodeLabel, IntGauge>,
-    halted: IntGauge,
+    is_chain_halted: IntGauge,
     validators_by_zone: Family<ZoneLabels, IntGauge>,
     disk_full_in_seconds: Family<NodeLabel, IntGauge>,
     validators: IntGauge,
@@ -173,12 +173,12 @@ impl Default for RegistryTimeSeries {
             runtime_errors: Family::default(),
             runtime_responded: IntGauge::default(),
             alert_deliveries: Family::default(),
-            replacement_seconds: Histogram::new(HEALING_BUCKETS),
+            node_replacement_seconds: Histogram::new(HEALING_BUCKETS),
             recovery_seconds: Histogram::new(HEALING_BUCKETS),
             warnings: Family::default(),
             conditions: Family::default(),
             healing_blocked: Family::default(),
-            halted: IntGauge::default(),
+            is_chain_halted: IntGauge::default(),
             validators_by_zone: Family::default(),
             disk_full_in_seconds: Family::default(),
             validators: IntGauge::default(),
@@ -256,7 +256,7 @@ impl RegistryTimeSeries {
             "axolotl_registry_replacement_seconds",
             &[],
             "Time from the failure of a validator until an epoch without it is in force",
-            self.replacement_seconds.clone(),
+            self.node_replacement_seconds.clone(),
         );
         catalog.histogram(
             "axolotl_registry_recovery_seconds",
@@ -282,7 +282,7 @@ impl RegistryTimeSeries {
             "1 for each reason why healing is off or waits for a person",
             self.healing_blocked.clone(),
         );
-        declare_halted(catalog, self.halted.clone());
+        declare_halted(catalog, self.is_chain_halted.clone());
         catalog.gauge(
             "axolotl_registry_zone_validators",
             &["zone", "loss"],
@@ -387,7 +387,7 @@ impl RegistryTimeSeries {
 
     fn set_backup_ages(&self, backups: &[StoredBackup], now: SystemTime) {
         for backup in backups {
-            let contents = if backup.summary.state_only {
+            let contents = if backup.summary.is_state_only {
                 "state_only"
             } else {
                 "full"
@@ -403,9 +403,9 @@ impl RegistryTimeSeries {
     fn set_maintenance(&self, status: &StatusResponse) {
         self.maintenance_nodes.clear();
         let has_nodes_in_maintenance = status
-            .maintenance
+            .zone_maintenance
             .as_ref()
-            .is_some_and(|maintenance| !maintenance.nodes.is_empty());
+            .is_some_and(|maintenance| !maintenance.nodes_allowed_down.is_empty());
         if !has_nodes_in_maintenance {
             return;
         }
@@ -440,7 +440,7 @@ impl RegistryTimeSeries {
     }
 
     fn set_health(&self, status: &StatusResponse) {
-        self.halted
+        self.is_chain_halted
             .set(status.healing_readiness.chain_halt.is_some().into());
 
         for (family, notices) in [
@@ -499,11 +499,11 @@ impl RegistryTimeSeries {
     fn set_counts(&self, status: &StatusResponse) {
         let margin = QuorumMargin::of(status);
         self.validators
-            .set(margin.map_or(0, |margin| margin.validators as u64));
+            .set(margin.map_or(0, |margin| margin.validator_count as u64));
         self.voting_validators
-            .set(margin.map_or(0, |margin| margin.voting as u64));
+            .set(margin.map_or(0, |margin| margin.voting_validator_count as u64));
         self.quorum_validators.set(status.quorum as u64);
-        self.target_validators.set(status.target_nodes as u64);
+        self.target_validators.set(status.target_validators as u64);
 
         self.ready_spares.set(status.spares.ready_count as u64);
         self.target_spares.set(status.spares.desired_count as u64);
@@ -511,7 +511,8 @@ impl RegistryTimeSeries {
         self.observers.set(status.observers.healthy_count as u64);
         self.target_observers
             .set(status.observers.desired_count as u64);
-        self.reads_per_second.set(status.observers.reads_per_second);
+        self.reads_per_second
+            .set(status.observers.all_nodes_reads_per_second);
 
         self.epoch.set(status.epoch.0);
         self.height.set(status.height.0);
@@ -519,7 +520,7 @@ impl RegistryTimeSeries {
 
     fn set_oldest_heartbeat_age(&self, status: &StatusResponse, now: SystemTime) {
         let heartbeat_age = |node: &NodeStatus| {
-            let last_seen = humantime::parse_rfc3339(&node.last_seen).ok()?;
+            let last_seen = humantime::parse_rfc3339(&node.last_heartbeat_at).ok()?;
             now.duration_since(last_seen).ok()
         };
         let oldest = status
@@ -533,7 +534,7 @@ impl RegistryTimeSeries {
     }
 
     fn set_upgrade(&self, status: &StatusResponse) {
-        let upgrade = status.upgrade.as_ref();
+        let upgrade = status.latest_upgrade.as_ref();
         self.upgraded_nodes
             .set(upgrade.map_or(0, |upgrade| upgrade.upgraded_count as u64));
 
@@ -556,7 +557,7 @@ pub struct Metrics {
     series: RegistryTimeSeries,
     /// Registered only with its first value. Before that, a lag of 0 would suggest a continuous
     /// backup that does not exist.
-    backup_lag: OnceLock<IntGauge>,
+    continuous_backup_lag: OnceLock<IntGauge>,
 }
 
 impl Default for Metrics {
@@ -574,7 +575,7 @@ impl Metrics {
         Self {
             prometheus_registry: Mutex::new(registry),
             series,
-            backup_lag: OnceLock::new(),
+            continuous_backup_lag: OnceLock::new(),
         }
     }
 
@@ -602,7 +603,7 @@ impl Metrics {
     /// Records the time from the failure of a validator to its replacement.
     pub fn replacement(&self, duration: Duration) {
         self.series
-            .replacement_seconds
+            .node_replacement_seconds
             .observe(duration.as_secs_f64());
     }
 
@@ -679,7 +680,7 @@ impl Metrics {
         self.series.set_backup_ages(backups, now);
         if let Some(archive) = &status.backup_archive {
             let declare = || declare_backup_lag(&mut MetricCatalog::new(&mut registry));
-            self.backup_lag
+            self.continuous_backup_lag
                 .get_or_init(declare)
                 .set(archive.lag_seconds);
         }

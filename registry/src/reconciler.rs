@@ -43,7 +43,7 @@ pub struct Reconciler {
     runtime_changes: mpsc::Receiver<RuntimeChange>,
     tick_interval: Duration,
     /// When the runtime last listed its instances. `None` forces a listing in the next pass.
-    last_listed_at: Option<Now>,
+    instances_last_listed_at: Option<Now>,
     /// When the runtime is next asked for nodes with outdated settings.
     next_stale_check_at: Now,
     /// The actions of the previous plan. A plan that repeats them is followed by a pause.
@@ -83,7 +83,7 @@ impl Reconciler {
             runtime,
             runtime_changes: changes,
             tick_interval: tick,
-            last_listed_at: None,
+            instances_last_listed_at: None,
             next_stale_check_at: Now::ZERO,
             previous_actions: Vec::new(),
             stop_retries: NodeFailureCounts::default(),
@@ -141,7 +141,7 @@ impl Reconciler {
     /// Handles one change from the runtime, and then the changes that are queued behind it.
     async fn handle_change(&mut self, change: Option<RuntimeChange>) -> Result<(), ServiceError> {
         match change {
-            Some(RuntimeChange::Relist) | None => self.last_listed_at = None,
+            Some(RuntimeChange::Relist) | None => self.instances_last_listed_at = None,
             Some(change) => {
                 self.registry
                     .input(move |core, at| core.runtime().instance_changed(at, change))
@@ -155,7 +155,7 @@ impl Reconciler {
     async fn handle_queued_changes(&mut self) -> Result<(), ServiceError> {
         for _ in 0..CHANGES_PER_PASS {
             match self.runtime_changes.try_recv() {
-                Ok(RuntimeChange::Relist) => self.last_listed_at = None,
+                Ok(RuntimeChange::Relist) => self.instances_last_listed_at = None,
                 Ok(change) => {
                     self.registry
                         .input(move |core, at| core.runtime().instance_changed(at, change))
@@ -384,13 +384,13 @@ impl Reconciler {
     /// Lists the runtime's instances at startup, once per tick, and after changes were missed.
     /// Returns `false` if the runtime does not answer.
     async fn observe_if_due(&mut self) -> Result<bool, ServiceError> {
-        let is_listing_fresh = self.last_listed_at.is_some_and(|listed_at| {
+        let is_listing_fresh = self.instances_last_listed_at.is_some_and(|listed_at| {
             self.registry.now().saturating_sub(listed_at) < self.tick_interval
         });
         if is_listing_fresh {
             return Ok(true);
         }
-        let may_have_missed_changes = self.last_listed_at.is_none();
+        let may_have_missed_changes = self.instances_last_listed_at.is_none();
 
         // Handle the queued changes first, because they are older than the listing. Changes that
         // arrive from here on are newer than the listing, or repeat what it shows.
@@ -405,7 +405,7 @@ impl Reconciler {
             Err(error) => {
                 self.count_error(&error);
                 self.registry.metrics().set_runtime_responded(false);
-                self.last_listed_at = None;
+                self.instances_last_listed_at = None;
                 let text = format!("the {} runtime: {error}", self.runtime.name());
                 let fault = Notice::new(error.fault.code(), text);
                 self.registry
@@ -437,7 +437,7 @@ impl Reconciler {
         }
 
         self.check_preflight().await?;
-        self.last_listed_at = Some(self.registry.now());
+        self.instances_last_listed_at = Some(self.registry.now());
         Ok(true)
     }
 }
@@ -453,7 +453,7 @@ async fn expand_volumes(
         sleep(tick).await;
 
         let volumes = registry
-            .with_core(|core, at| core.runtime().volumes_to_expand(at.now))
+            .with_core(|core, at| core.runtime().volumes_to_expand(at.monotonic_now))
             .await?;
         let mut faults = Vec::new();
         for volume in volumes {

@@ -175,11 +175,14 @@ impl Registry {
             stored
                 .removed_nodes_kept_data
                 .values_mut()
-                .for_each(|data| data.ordered = None);
+                .for_each(|data| data.ordered_step = None);
         }
 
         let audit_trail = AuditTrail::new(&stored.audit_trail);
-        let last_entry_id = stored.audit_trail.last_key_value().map(|(key, _)| key.id);
+        let last_entry_id = stored
+            .audit_trail
+            .last_key_value()
+            .map(|(key, _)| key.event_id);
 
         let opened = RegistryCore::open(
             stored,
@@ -453,7 +456,7 @@ impl Registry {
         request: RegisterRequest,
     ) -> Result<RegisterResponse, ServiceError> {
         let key = signed.key;
-        let process = request.process_id;
+        let process = request.random_run_id;
         let caller = match token {
             Some(TokenId::Instance(_)) => self.clone(),
             _ => self.for_node(&key),
@@ -471,8 +474,8 @@ impl Registry {
         request: FrontierRequest,
     ) -> Result<FrontierResponse, ServiceError> {
         let caller = self.for_node(&signed.key);
-        let answer =
-            caller.with_core(move |core, at| core.nodes().frontier(at.now, signed, request));
+        let answer = caller
+            .with_core(move |core, at| core.nodes().frontier(at.monotonic_now, signed, request));
         let mut response = answer.await?.map_err(CallError::from)?;
 
         if let (Some(hold), Some(process)) =
@@ -578,7 +581,7 @@ impl Registry {
             return Err(ServiceError::Ending);
         }
         self.in_lane(InputLane::Probes)
-            .run(|owned, outside| Ok(owned.core.views().obstacles(outside.clocks().now)))
+            .run(|owned, outside| Ok(owned.core.views().obstacles(outside.clocks().monotonic_now)))
             .await
     }
 
@@ -630,7 +633,7 @@ impl Registry {
         self.run(|owned, _| {
             Ok((
                 owned.store.open_alerts()?,
-                owned.core.state().rules.timings.unhealthy_after,
+                owned.core.state().rules.timings.unhealthy_after_silence,
             ))
         })
         .await

@@ -104,7 +104,7 @@ pub struct Store {
     write_count: u64,
     backup_revision: u64,
     /// For tests: the value of `write_count` from which on every write fails.
-    fail_from_write_count: Option<u64>,
+    injected_failure_from_write: Option<u64>,
 }
 
 fn encode<T: Serialize>(value: &T) -> Vec<u8> {
@@ -186,7 +186,7 @@ impl Store {
             backend: Box::new(backend),
             write_count: 0,
             backup_revision: 0,
-            fail_from_write_count: None,
+            injected_failure_from_write: None,
         }
     }
 
@@ -237,7 +237,7 @@ impl Store {
     /// Makes the `n`th write from now fail, and all after it: the store is then in the state that a
     /// kill at that point would leave. For tests.
     pub fn fail_at(&mut self, n: u64) {
-        self.fail_from_write_count = Some(self.write_count + n);
+        self.injected_failure_from_write = Some(self.write_count + n);
     }
 
     /// Returns the number of writes so far.
@@ -262,7 +262,7 @@ impl Store {
 
     fn commit(&mut self, batch: StoreWriteBatch) -> Result<(), StoreError> {
         self.write_count += 1;
-        match self.fail_from_write_count {
+        match self.injected_failure_from_write {
             Some(first_failing) if self.write_count >= first_failing => {
                 Err(StoreError::Injected(self.write_count))
             }
@@ -343,7 +343,7 @@ impl Store {
             epoch_state: self.get_meta("epoch")?.unwrap_or_default(),
             validator_target: self.get_meta("target")?,
             highest_node_number: self.get_meta("highest_number")?.unwrap_or_default(),
-            is_shut_down: self.get_meta("shutdown")?.unwrap_or_default(),
+            are_managed_nodes_shut_down: self.get_meta("shutdown")?.unwrap_or_default(),
             ballot_state: self.get_meta(BALLOT_STATE_KEY)?.unwrap_or_default(),
             seal_statements: self.all(StoreTable::Statements, |signed: &SignedSealStatement| {
                 signed.statement.author
@@ -361,7 +361,7 @@ impl Store {
             configured_node_releases: self.get_meta("seen_releases")?,
             accepted_block_loss: self.get_meta("accepted_loss")?.unwrap_or_default(),
             block_retention_floor: self.get_meta("floor")?,
-            requested_observers: self.get_meta("observers")?.unwrap_or_default(),
+            requested_observer_count: self.get_meta("observers")?.unwrap_or_default(),
             newest_backups: self.get_meta("backup")?,
             endorsements: self.get_meta("endorsements")?.unwrap_or_default(),
             upgrade: self.get_meta("upgrade")?,

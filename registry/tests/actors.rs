@@ -172,7 +172,7 @@ async fn control_socket_calls_log_the_unix_user_even_via_a_standby_replica_but_a
     let routes = standby::router(StandbyForwarder {
         http: api.http.clone(),
         leadership: leadership.subscribe(),
-        halt: watch::channel(None).1,
+        chain_halt: watch::channel(None).1,
         metrics: ReplicaMetrics::default(),
         admin_token: tokens.clone(),
         read_token: None,

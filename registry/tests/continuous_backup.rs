@@ -120,7 +120,7 @@ async fn block_stream_frames_are_relayed_at_once_and_concurrent_requests_get_dis
     for response in join_all(calls).await {
         let frame = response.unwrap().chunk().await.unwrap().unwrap();
         let ticket: SnapshotReadTicket = serde_json::from_slice(&frame).unwrap();
-        assert!(times.insert(ticket.issued_ms), "{times:?}");
+        assert!(times.insert(ticket.issued_at_unix_ms), "{times:?}");
     }
     registry.stop().await;
     server.abort();
@@ -135,8 +135,8 @@ async fn a_failed_archiver_process_is_restarted_and_exits_when_the_registry_does
     let dir = home.path();
     let mut config = config(dir, &[]);
     config.cluster_rules.backups.is_continuous = true;
-    config.cluster_rules.backups.max_lag = Duration::ZERO;
-    config.archiver = Some(ArchiverCommand {
+    config.cluster_rules.backups.max_continuous_backup_lag = Duration::ZERO;
+    config.backup_archiver_command = Some(ArchiverCommand {
         program: "/bin/sh".into(),
         arguments: vec!["-c".into(), SCRIPT.into()],
         environment: vec![("DIR", dir.display().to_string())],
@@ -177,7 +177,7 @@ async fn operator_decisions_in_a_lost_registrys_store_are_carried_over_to_the_re
     // A barred key, whose label a validator of the new store has.
     let barred = old.nodes.get_mut(&NodeId::numbered(2)).unwrap();
     barred.public_key = key(9).public();
-    (barred.approval, barred.requested_departure) =
+    (barred.seat_approval, barred.requested_departure) =
         (SeatApproval::Revoked, Some(DepartureKind::Delete));
 
     let data = home.path().join("data");
@@ -197,17 +197,17 @@ async fn operator_decisions_in_a_lost_registrys_store_are_carried_over_to_the_re
     let registry = TestRegistry::start(home.path(), &[]).await;
     let api = registry.api();
     let status = api.status().await;
-    assert_eq!((status.target_nodes, status.nodes.len()), (6, 4));
+    assert_eq!((status.target_validators, status.nodes.len()), (6, 4));
     assert_eq!(fs::read(&api.join_token).unwrap(), join_token);
     let refused: Value = api.register(&key(9), &request(9)).await.json();
     assert_eq!(refused["code"], "barred");
     let mut unnamed = request(10);
-    unnamed.node_id = None;
+    unnamed.requested_node_id = None;
     let welcome: RegisterResponse = api.register(&key(10), &unnamed).await.json();
     assert_eq!(welcome.node_id, NodeId::numbered(8));
     registry.stop().await;
 
     let registry = TestRegistry::start(home.path(), &["--target-nodes", "5"]).await;
-    assert_eq!(registry.api().status().await.target_nodes, 5);
+    assert_eq!(registry.api().status().await.target_validators, 5);
     registry.stop().await;
 }

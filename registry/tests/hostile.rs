@@ -221,7 +221,7 @@ async fn a_heartbeat_with_too_deeply_nested_json_is_refused() {
     for (depth, expected) in [(8, 200), (124, 422)] {
         let data = (0..depth).fold(json!(0), |inner, _| json!([inner]));
         let mut deep = beat(1, depth, 1);
-        deep.unfit_reason = Some(Notice {
+        deep.unfit_to_vote_reason = Some(Notice {
             data: Some(data),
             ..Notice::new("x", "x")
         });

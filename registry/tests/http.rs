@@ -79,16 +79,16 @@ async fn four_registered_nodes_form_a_genesis_and_are_listed_by_discovery() {
 
     for i in 1..=4 {
         let mut beat = beat(i, 1, 10);
-        beat.leader = Some(key(3).public());
+        beat.head_block_builder = Some(key(3).public());
         let health: HealthResponse = api.beat(&key(i), &beat).await.json();
         assert_eq!(
-            (health.counted_as_heartbeat, health.state),
+            (health.counted_as_heartbeat, health.node_state),
             (true, NodeState::Healthy)
         );
     }
     let status = api.status().await;
     assert_eq!((status.healthy_nodes, status.total_nodes), (4, 4));
-    assert!(status.consensus_possible);
+    assert!(status.is_consensus_possible);
     assert_eq!(status.leader, Some(NodeId::numbered(3)));
     assert_eq!((status.height.0, status.chain_id), (10, Some(7777)));
     let text: serde_json::Value = api.get("/status").await.json();
@@ -176,11 +176,11 @@ async fn node_requests_without_a_valid_token_signature_or_timestamp_are_refused(
     assert_eq!(replayed.data.unwrap()["what"], "counter");
     api.beat(&key(1), &beat(1, 5, 1)).await.problem(409);
     let mut restarted = beat(1, 6, 1);
-    restarted.incarnation = 2;
+    restarted.node_start_count = 2;
     api.beat(&key(1), &restarted).await.problem(409);
 
     let mut unfit = beat(1, 6, 1);
-    unfit.unfit_reason = Some(Notice::new("unfit_missing_log", "its log is gone"));
+    unfit.unfit_to_vote_reason = Some(Notice::new("unfit_missing_log", "its log is gone"));
     assert_eq!(api.beat(&key(1), &unfit).await.status, 200);
     let status = api.status().await;
     let node = &status.nodes[&NodeId::numbered(1)];
@@ -344,7 +344,7 @@ async fn registration_refuses_a_second_first_leader_and_conflicting_node_names_o
         .problem(422);
     assert_eq!(two_leaders.code, "two_leaders");
     assert_eq!(two_leaders.data.unwrap()["node"], "node1");
-    let wished = with(3, &|r| r.node_id = Some(NodeId::numbered(2)));
+    let wished = with(3, &|r| r.requested_node_id = Some(NodeId::numbered(2)));
     let taken = api.register(&key(3), &wished).await.problem(409);
     assert_eq!(taken.type_uri, problem::LABEL_TAKEN);
     let volume = with(3, &|r| r.volume_id = VolumeId([2; 16]));
@@ -353,10 +353,10 @@ async fn registration_refuses_a_second_first_leader_and_conflicting_node_names_o
         .await
         .problem(409);
     let back = api
-        .register(&key(2), &with(2, &|r| r.incarnation = 5))
+        .register(&key(2), &with(2, &|r| r.node_start_count = 5))
         .await;
     assert_eq!(back.status, 200);
-    api.register(&key(2), &with(2, &|r| r.incarnation = 4))
+    api.register(&key(2), &with(2, &|r| r.node_start_count = 4))
         .await
         .problem(409);
 
@@ -383,7 +383,7 @@ async fn registration_refuses_a_second_first_leader_and_conflicting_node_names_o
     assert_eq!(listed, [1, 3].map(NodeId::numbered));
     // Without a label in the request: the next number.
     let answer: RegisterResponse = api
-        .register(&key(8), &with(8, &|r| r.node_id = None))
+        .register(&key(8), &with(8, &|r| r.requested_node_id = None))
         .await
         .json();
     assert_eq!(answer.node_id, NodeId::numbered(4));

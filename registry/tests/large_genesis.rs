@@ -20,7 +20,7 @@ async fn a_genesis_with_40000_accounts_is_served_unchanged_to_joining_nodes() {
     let authority = KeyPair::from_seed(&[99; 32]);
     let members: Vec<Member> = (1..=4)
         .map(|i| Member {
-            node_id: request(i).node_id.unwrap(),
+            node_id: request(i).requested_node_id.unwrap(),
             public_key: key(i).public(),
             volume_id: request(i).volume_id,
         })

@@ -187,7 +187,7 @@ async fn a_scale_target_out_of_range_is_refused_with_the_allowed_limits() {
         .json(&serde_json::json!({ "target_nodes": 5 }));
     let refused = nodes.api.send(call).await.unwrap().problem(401);
     assert_eq!(refused.code, "admin_token");
-    assert_eq!(nodes.api.status().await.target_nodes, 4);
+    assert_eq!(nodes.api.status().await.target_validators, 4);
     registry.stop().await;
 }
 
@@ -200,7 +200,10 @@ async fn a_learner_is_added_once_caught_up_and_the_scale_target_survives_a_resta
         .await;
     assert_eq!(answer.status, StatusCode::ACCEPTED, "{answer:?}");
     let answer: AcceptedChangeResponse = answer.json();
-    assert_eq!((answer.target_nodes, answer.voting_nodes), (5, 4));
+    assert_eq!(
+        (answer.target_validator_count, answer.voting_node_count),
+        (5, 4)
+    );
     assert!(
         answer
             .planned_work
@@ -212,13 +215,13 @@ async fn a_learner_is_added_once_caught_up_and_the_scale_target_survives_a_resta
     let registry = TestRegistry::start(dir.path(), &["--scale-interval", "100ms"]).await;
     nodes.api = registry.api();
     nodes.seq += 1_000;
-    assert_eq!(nodes.api.status().await.target_nodes, 5);
+    assert_eq!(nodes.api.status().await.target_validators, 5);
 
     let joined = nodes.api.register(&key(5), &request(5)).await;
     assert_eq!(joined.status, 200, "{joined:?}");
     let syncing = Heartbeat {
-        syncing: true,
-        voting: false,
+        is_syncing: true,
+        is_voting: false,
         ..beat(5, 1, 0)
     };
     nodes.api.beat(&key(5), &syncing).await;
@@ -321,7 +324,7 @@ async fn a_banned_validator_cannot_register_and_gets_only_the_last_certificate_o
     let mut expected = FrontierResponse::default();
     expected
         .frontier_proofs
-        .certificates
+        .highest_certificates
         .push(last_of_its_epoch);
     let barred: FrontierResponse = ask(nodes.frontier_request(2)).await.json();
     assert_eq!(barred, expected);
@@ -526,7 +529,7 @@ async fn a_change_waits_until_the_machine_with_the_authority_key_signs() {
     let answer = nodes.api.send(drain).await.unwrap();
     assert_eq!(answer.status, StatusCode::ACCEPTED, "{answer:?}");
     let record = nodes.pending(&[1, 2, 3, 4]).await;
-    assert!(record.signature.is_missing(), "{record:?}");
+    assert!(record.authority_signature.is_missing(), "{record:?}");
     wait_for("a warning", || async {
         let status = nodes.api.status().await;
         let is_shown = status.warnings.iter().any(|w| w.code == "signer_failed");
@@ -539,7 +542,7 @@ async fn a_change_waits_until_the_machine_with_the_authority_key_signs() {
     fs::remove_file(&closed).unwrap();
     let membership = wait_for("the signature", || async {
         let membership = nodes.membership().await;
-        let is_signed = !membership.records[0].signature.is_missing();
+        let is_signed = !membership.records[0].authority_signature.is_missing();
         if is_signed {
             Ok(membership)
         } else {

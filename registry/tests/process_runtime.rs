@@ -31,7 +31,7 @@ fn runtime(nodes_dir: &Path, store: &str, binary: PathBuf) -> ProcessRuntime {
         registry_url: format!("http://127.0.0.1:{}", ports::free_port().unwrap()),
         token_key: TokenDerivationKey::derive(&KeyPair::generate()),
         limits: ProcessLimits::default(),
-        files: Vec::new(),
+        files_named_in_settings: Vec::new(),
         extra_environment: vec![("STATE_HISTORY".to_owned(), "1h".to_owned())],
     };
     ProcessRuntime::new(options, change_queue().0)

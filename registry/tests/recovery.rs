@@ -158,8 +158,8 @@ async fn node_answers_with_excessive_counters_or_size_are_refused() {
         id: StartId([7; 16]),
     };
     let ballot = |counter, attempt| Ballot {
-        registry_start: start(counter),
-        attempt,
+        opening_registry_run: start(counter),
+        attempt_number: attempt,
     };
     for (met, promised, status) in [
         (Some(start(50)), Some(ballot(60, 70)), 202),
@@ -208,13 +208,13 @@ async fn a_second_process_with_the_same_node_key_is_refused_while_the_first_is_c
     let stream = call.send().await.unwrap();
     assert_eq!(stream.status(), 200);
     let second = RegisterRequest {
-        incarnation: 2,
-        process_id: ProcessId([92; 16]),
+        node_start_count: 2,
+        random_run_id: ProcessId([92; 16]),
         ..request(1)
     };
     // So is one from a copy of the directory, with as many starts.
     let copied = RegisterRequest {
-        process_id: ProcessId([93; 16]),
+        random_run_id: ProcessId([93; 16]),
         ..request(1)
     };
     let refused_with = async |other: &RegisterRequest, code: &str| {
@@ -225,7 +225,7 @@ async fn a_second_process_with_the_same_node_key_is_refused_while_the_first_is_c
             refused.refuses_process(&first.authority_key, 7777, &key(1).public(), process)
         };
         assert!(
-            is_for(&other.process_id) && !is_for(&request(1).process_id),
+            is_for(&other.random_run_id) && !is_for(&request(1).random_run_id),
             "{refused:?}"
         );
     };

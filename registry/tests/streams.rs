@@ -202,9 +202,9 @@ async fn the_list_of_peers_is_complete_and_comes_with_each_change_of_it() {
 
     // A start that changes nothing brings no new list; one with other addresses does, and so does a newcomer.
     let mut again = request(2);
-    again.incarnation = 2;
+    again.node_start_count = 2;
     api.register(&key(2), &again).await;
-    again.incarnation = 3;
+    again.node_start_count = 3;
     again.p2p_addresses = vec![
         "/ip4/10.0.0.2/tcp/1".to_owned(),
         "/ip6/::1/tcp/2".to_owned(),

@@ -458,11 +458,11 @@ impl DockerCluster {
             let node = status.nodes.values().find(|node| node.id.as_str() == label);
             let node = node.with_context(|| format!("there is no {label}"))?;
             ensure!(
-                node.voting && node.incarnation >= start,
+                node.is_voting && node.node_start_count >= start,
                 "{label} is {:?} in its start {}; votes: {}",
                 node.state,
-                node.incarnation,
-                node.voting
+                node.node_start_count,
+                node.is_voting
             );
             Ok(())
         })

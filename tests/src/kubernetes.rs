@@ -409,7 +409,7 @@ impl KubernetesCluster {
         wait::until_polling(what, deadline, POLL, async || {
             let labels = membership::validators(self.membership().await?)?;
             let status = self.status().await?;
-            let voting = status.nodes.values().filter(|node| node.voting).count();
+            let voting = status.nodes.values().filter(|node| node.is_voting).count();
             ensure!(
                 holds(&labels) && voting == labels.len(),
                 "{labels:?}, {voting} vote: {}, plan {:?}",

@@ -138,14 +138,14 @@ impl Liar {
             move |_: &PublicKey| PeerStatus {
                 chain,
                 height: Height(head.load(Ordering::Relaxed)),
-                oldest_height: Height(1),
+                oldest_held_height: Height(1),
                 head_hash: genesis,
                 epoch,
                 sealed_epoch: None,
-                is_unfit: false,
-                version: "liar".to_owned(),
+                is_unfit_to_vote: false,
+                software_version: "liar".to_owned(),
                 receiver_highest_vote: None,
-                receiver_seal: None,
+                receiver_sealed_note: None,
             }
         };
         let config = NetworkConfig {

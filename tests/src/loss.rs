@@ -101,7 +101,7 @@ pub async fn recovered(
             seen.borrow_mut().note(recovery.phase.as_str());
         }
         let now = membership::validators(membership)?;
-        let voting = status.nodes.values().filter(|node| node.voting).count();
+        let voting = status.nodes.values().filter(|node| node.is_voting).count();
         ensure!(
             now.len() == n && voting == n && !gone.iter().any(|label| now.contains(label)),
             "{now:?}, {voting} vote; {}",

@@ -50,13 +50,14 @@ pub async fn wait_at_rest(
             .filter(|node| node.role == Role::Validator)
             .collect();
         let count = validators.len();
-        let target = now.target_nodes;
+        let target = now.target_validators;
         ensure!(count == target, "{count} validators, {target} desired");
         for node in validators {
             let earlier = before.get(&node.id);
-            let has_reported = earlier.is_none_or(|earlier| earlier.last_seen != node.last_seen);
+            let has_reported =
+                earlier.is_none_or(|earlier| earlier.last_heartbeat_at != node.last_heartbeat_at);
             ensure!(has_reported, "no new heartbeat: {node:?}");
-            ensure!(node.voting, "not voting: {node:?}");
+            ensure!(node.is_voting, "not voting: {node:?}");
         }
         Ok(())
     })

@@ -79,14 +79,14 @@ impl Middleman {
         let status = move |_: &PublicKey| PeerStatus {
             chain,
             height,
-            oldest_height: Height(1),
+            oldest_held_height: Height(1),
             head_hash: chain.genesis_hash,
             epoch: Epoch(0),
             sealed_epoch: None,
-            is_unfit: false,
-            version: "middleman".to_owned(),
+            is_unfit_to_vote: false,
+            software_version: "middleman".to_owned(),
             receiver_highest_vote: None,
-            receiver_seal: None,
+            receiver_sealed_note: None,
         };
         let config = NetworkConfig {
             key: key.clone(),
@@ -227,7 +227,7 @@ fn forge_receipts(encoded: &mut Bytes) -> anyhow::Result<()> {
 
 fn forge_block(sent: &mut SyncBlock, deceit: Deceit) -> anyhow::Result<()> {
     if let (Deceit::ForgesCertificate, FinalityProof::Certificate(certificate)) =
-        (deceit, &mut sent.proof)
+        (deceit, &mut sent.finality_proof)
     {
         certificate.signatures[0].1.0[7] ^= 1;
         return Ok(());

@@ -43,8 +43,8 @@ pub use self::{key::KeyArgs, pending::PendingArgs, records::RecordsArgs};
 #[derive(Args, Clone, Debug)]
 pub struct NewKeyArgs {
     /// File for the key; it must not exist.
-    #[arg(value_name = "FILE")]
-    pub file: PathBuf,
+    #[arg(id = "file", value_name = "FILE")]
+    pub key_output_file: PathBuf,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -53,7 +53,7 @@ pub struct NewKeyArgs {
 #[derive(Args, Clone, Debug)]
 pub struct ChangesArgs {
     #[command(flatten)]
-    pub(crate) pending: PendingArgs,
+    pub(crate) pending_changes_source: PendingArgs,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }
@@ -66,7 +66,7 @@ impl ChangesArgs {
         is_selected: fn(&PendingRecordReport) -> bool,
         text_if_none: &str,
     ) -> anyhow::Result<()> {
-        let mut changes = self.pending.open(sources)?.changes().await?;
+        let mut changes = self.pending_changes_source.open(sources)?.changes().await?;
         changes.retain(|change| is_selected(&change.report));
 
         if self.output.json {
@@ -87,13 +87,13 @@ pub(crate) fn new_key(
 ) -> anyhow::Result<()> {
     let key = KeyPair::generate();
     let text = Zeroizing::new(format!("{}\n", hex::encode(*key.seed())));
-    create_exclusive(&args.file, text.as_bytes(), 0o600)?;
+    create_exclusive(&args.key_output_file, text.as_bytes(), 0o600)?;
 
     let public = key.public();
     if args.output.json {
-        return output::print_json(&json!({ "file": args.file, "public_key": public }));
+        return output::print_json(&json!({ "file": args.key_output_file, "public_key": public }));
     }
-    let mut facts = vec![("Key file", args.file.display().to_string())];
+    let mut facts = vec![("Key file", args.key_output_file.display().to_string())];
     facts.extend(public_key_facts(public));
     output::print(&table::key_value_lines(&facts))
 }
@@ -169,7 +169,7 @@ impl Approver {
     ) -> usize {
         let approves = |key: &&PublicKey| {
             approvals.iter().any(|approval| {
-                approval.key == **key && approval.verify(&self.spec.chain, decision)
+                approval.signer_key == **key && approval.verify(&self.spec.chain, decision)
             })
         };
         let offline = self.spec.authorities.offline_keys.as_ref();

@@ -71,15 +71,15 @@ pub enum AuthorityCommand {
 #[derive(Args, Clone, Debug)]
 pub struct ApproveArgs {
     /// Epoch that the change starts.
-    #[arg(value_name = "EPOCH")]
-    pub epoch: u64,
+    #[arg(id = "epoch", value_name = "EPOCH")]
+    pub new_epoch: u64,
     /// Hash of the record, as the registry shows it. Another record of this epoch is then never approved.
-    #[arg(long, value_name = "HASH")]
-    pub record: Option<axolotl_common::Hash>,
+    #[arg(id = "record", long = "record", value_name = "HASH")]
+    pub expected_record_hash: Option<axolotl_common::Hash>,
     #[command(flatten)]
-    key: KeyArgs,
+    signing_key: KeyArgs,
     #[command(flatten)]
-    pending: PendingArgs,
+    pending_changes_source: PendingArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -88,13 +88,18 @@ pub struct ApproveArgs {
 #[derive(Args, Clone, Debug)]
 pub struct HolderArgs {
     /// Genesis document of the chain; every node keeps it as genesis.json.
-    #[arg(long, env = "GENESIS_FILE", value_name = "FILE")]
-    pub genesis: PathBuf,
+    #[arg(
+        id = "genesis",
+        long = "genesis",
+        env = "GENESIS_FILE",
+        value_name = "FILE"
+    )]
+    pub genesis_file: PathBuf,
     #[command(flatten)]
-    pub(crate) key: KeyArgs,
+    pub(crate) signing_key: KeyArgs,
     /// Decision file: created by the first key holder, completed by the others.
-    #[arg(long, value_name = "FILE")]
-    pub file: PathBuf,
+    #[arg(id = "file", long = "file", value_name = "FILE")]
+    pub shared_decision_file: PathBuf,
     #[command(flatten)]
     pub(crate) output: OutputArgs,
 }
@@ -103,23 +108,23 @@ pub struct HolderArgs {
 #[derive(Args, Clone, Debug)]
 pub struct AppointArgs {
     /// New authority public key.
-    #[arg(value_name = "PUBLIC_KEY")]
-    pub authority: PublicKey,
+    #[arg(id = "authority", value_name = "PUBLIC_KEY")]
+    pub new_authority_key: PublicKey,
     /// Authority generation; must exceed the previous one. The genesis key is generation 0.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub generation: u64,
     #[command(flatten)]
-    holder: HolderArgs,
+    offline_key_holder: HolderArgs,
     #[command(flatten)]
-    records: RecordsArgs,
+    signed_records: RecordsArgs,
 }
 
 /// Arguments of `ca`.
 #[derive(Args, Clone, Debug)]
 pub struct CaArgs {
     /// File with the authority key.
-    #[arg(long, value_name = "FILE")]
-    key: PathBuf,
+    #[arg(id = "key", long = "key", value_name = "FILE")]
+    authority_key_file: PathBuf,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -128,22 +133,22 @@ pub struct CaArgs {
 #[derive(Args, Clone, Debug)]
 pub struct ApproveRestartArgs {
     #[command(flatten)]
-    pub(crate) holder: HolderArgs,
+    pub(crate) offline_key_holder: HolderArgs,
     #[command(flatten)]
-    pub(crate) records: RecordsArgs,
+    pub(crate) signed_records: RecordsArgs,
 }
 
 /// Arguments of `accept-loss`.
 #[derive(Args, Clone, Debug)]
 pub struct AcceptLossArgs {
     /// Epoch in force, as `axolotl status` shows it.
-    #[arg(long, value_name = "N")]
-    pub epoch: u64,
+    #[arg(id = "epoch", long = "epoch", value_name = "N")]
+    pub current_epoch: u64,
     /// Approve only `axolotl backup disown` of this timeline, and no forced recovery.
-    #[arg(long, value_name = "TIMELINE")]
-    disown: Option<u64>,
+    #[arg(id = "disown", long = "disown", value_name = "TIMELINE")]
+    timeline_to_disown: Option<u64>,
     #[command(flatten)]
-    holder: HolderArgs,
+    offline_key_holder: HolderArgs,
 }
 
 /// Runs a command of `axolotl authority`.
@@ -174,7 +179,7 @@ pub async fn run(args: AuthorityArgs, sources: &SettingSources) -> anyhow::Resul
 }
 
 fn print_ca(args: &CaArgs) -> anyhow::Result<()> {
-    let key = read_key(&args.key)?;
+    let key = read_key(&args.authority_key_file)?;
     let ca = AuthorityDerivedKeys::of(&key).ca.pem();
     if args.output.json {
         output::print_json(&json!({ "public_key": key.public(), "ca": ca }))
@@ -186,21 +191,21 @@ fn print_ca(args: &CaArgs) -> anyhow::Result<()> {
 // Decisions that a node passes on.
 
 async fn approve(args: &ApproveArgs, sources: &SettingSources) -> anyhow::Result<()> {
-    let key = args.key.open()?;
-    let pending = args.pending.open(sources)?;
+    let key = args.signing_key.open()?;
+    let pending = args.pending_changes_source.open(sources)?;
     let changes = pending.changes().await?;
 
-    let epoch = Epoch(args.epoch);
+    let epoch = Epoch(args.new_epoch);
     let is_selected = |VerifiedChange { report: change, .. }: &&VerifiedChange| {
         change.epoch == epoch
             && args
-                .record
+                .expected_record_hash
                 .is_none_or(|record| record == change.record_hash)
     };
     let mut selected = changes.iter().filter(is_selected);
     let Some(change) = selected.next() else {
         let which = args
-            .record
+            .expected_record_hash
             .map_or(String::new(), |record| format!(" with record {record}"));
         bail!(
             "no change to epoch {epoch} is pending{which}; `axolotl authority changes` lists them"
@@ -218,7 +223,10 @@ async fn approve(args: &ApproveArgs, sources: &SettingSources) -> anyhow::Result
     if args.output.json {
         output::print_json(&json!({ "epoch": epoch, "approval": approval }))
     } else {
-        output::print(&format!("Approved by {}. {next_step}\n", approval.key))
+        output::print(&format!(
+            "Approved by {}. {next_step}\n",
+            approval.signer_key
+        ))
     }
 }
 
@@ -227,8 +235,8 @@ async fn approve(args: &ApproveArgs, sources: &SettingSources) -> anyhow::Result
 impl HolderArgs {
     /// Opens the key, and checks that it is one of the chain's offline keys.
     fn open(&self) -> anyhow::Result<Approver> {
-        let approver = Approver::new(&self.genesis, &self.key)?;
-        let genesis = self.genesis.display();
+        let approver = Approver::new(&self.genesis_file, &self.signing_key)?;
+        let genesis = self.genesis_file.display();
         let spec = &approver.spec;
         let key = &approver.signing_key;
 
@@ -253,48 +261,54 @@ impl HolderArgs {
 
     fn report(&self, missing: usize) -> anyhow::Result<()> {
         if self.output.json {
-            return output::print_json(&json!({ "file": self.file, "missing": missing }));
+            return output::print_json(
+                &json!({ "file": self.shared_decision_file, "missing": missing }),
+            );
         }
-        output::print(&still_missing(&self.file, missing, 0))
+        output::print(&still_missing(&self.shared_decision_file, missing, 0))
     }
 }
 
 async fn appoint(args: &AppointArgs) -> anyhow::Result<()> {
-    let holder = args.holder.open()?;
+    let holder = args.offline_key_holder.open()?;
     let mut nomination = AppointmentDraft::open(
-        &args.holder.file,
+        &args.offline_key_holder.shared_decision_file,
         &holder,
-        args.authority,
+        args.new_authority_key,
         Some(args.generation),
     )?;
-    nomination.sign_as_holder(&args.records).await?;
-    nomination.report(&args.holder.output)
+    nomination.sign_as_holder(&args.signed_records).await?;
+    nomination.report(&args.offline_key_holder.output)
 }
 
 async fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
-    let holder = args.holder.open()?;
+    let holder = args.offline_key_holder.open()?;
     let (decision, approvals) = holder
-        .accept_loss(args.epoch, args.disown, &args.holder.file)
+        .accept_loss(
+            args.current_epoch,
+            args.timeline_to_disown,
+            &args.offline_key_holder.shared_decision_file,
+        )
         .await?;
-    args.holder
+    args.offline_key_holder
         .report(holder.missing_holders(&decision, &approvals))
 }
 
 pub(crate) async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
     let ApproveRestartArgs {
-        holder: args,
-        records,
+        offline_key_holder: args,
+        signed_records: records,
     } = args;
     let holder = args.open()?;
-    let mut signed = read_restart(&args.file)?;
+    let mut signed = read_restart(&args.shared_decision_file)?;
     let decision = holder
-        .approve_restart(&mut signed, &args.file, records)
+        .approve_restart(&mut signed, &args.shared_decision_file, records)
         .await?;
 
     output::note(&format!(
         "{} validators continue the chain above block {}; every later block is given up",
         signed.record.members.len(),
-        signed.record.base_height
+        signed.record.starts_after_height
     ));
     args.report(holder.missing_holders(&decision, &signed.approvals))
 }

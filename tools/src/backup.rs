@@ -88,24 +88,35 @@ pub struct BackupArgs {
     #[command(subcommand)]
     command: Option<BackupCommand>,
     /// A directory, or s3://BUCKET/PREFIX (outside AWS with ?endpoint=https://HOST).
-    #[arg(value_name = "TARGET", required = true)]
-    directory: Option<PathBuf>,
+    #[arg(id = "directory", value_name = "TARGET", required = true)]
+    destination_dir_or_url: Option<PathBuf>,
     /// Keep running, and archive each block within seconds.
-    #[arg(long, conflicts_with = "state_only")]
-    follow: bool,
+    #[arg(id = "follow", long = "follow", conflicts_with = "state_only")]
+    archive_continuously: bool,
     /// For the registry: exit when standard input closes, and on no error.
-    #[arg(long, hide = true, requires = "follow")]
-    supervised: bool,
+    #[arg(
+        id = "supervised",
+        long = "supervised",
+        hide = true,
+        requires = "follow"
+    )]
+    is_supervised_by_registry: bool,
     /// For the registry: the host's directory that is mounted at TARGET.
-    #[arg(long, hide = true, requires = "supervised", value_name = "DIR")]
-    mounted_from: Option<PathBuf>,
+    #[arg(
+        long = "mounted-from",
+        hide = true,
+        requires = "supervised",
+        value_name = "DIR"
+    )]
+    #[arg(id = "mounted_from")]
+    destination_dir_on_host: Option<PathBuf>,
     /// Keep running, and take a backup at this interval; with --follow, a base snapshot [default there: 24h].
-    #[arg(long, value_name = "TIME", value_parser = interval)]
-    every: Option<Duration>,
+    #[arg(id = "every", long = "every", value_name = "TIME", value_parser = interval)]
+    backup_interval: Option<Duration>,
     #[command(flatten)]
     options: TakeArgs,
     #[command(flatten)]
-    access: AccessArgs,
+    backup_credentials: AccessArgs,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -120,23 +131,29 @@ pub struct BackupArgs {
 struct TakeArgs {
     /// After each backup, remove all but the newest N of this chain, and those with blocks that no other has; those with
     /// --state-only count separately [default: remove none].
-    #[arg(long, value_name = "N", value_parser = options::parse_positive)]
-    keep: Option<NonZeroUsize>,
+    #[arg(id = "keep", long = "keep", value_name = "N", value_parser = options::parse_positive)]
+    backups_to_keep: Option<NonZeroUsize>,
     /// Let --keep remove a single backup even if it has the last copy of old blocks, as on a chain that prunes them.
-    #[arg(long, requires = "keep", conflicts_with = "follow")]
-    force: bool,
+    #[arg(
+        id = "force",
+        long = "force",
+        requires = "keep",
+        conflicts_with = "follow"
+    )]
+    may_remove_last_copy: bool,
     /// Leave out the older blocks and their receipts.
     #[arg(long)]
     state_only: bool,
     /// Read the chain from this node only [default: one with the most blocks that does not vote, else not the leader].
-    #[arg(long, value_name = "NODE")]
-    source: Option<NodeId>,
+    #[arg(id = "source", long = "source", value_name = "NODE")]
+    source_node: Option<NodeId>,
     /// Share of one core that the node spends on reading, and then this command on verifying.
     #[arg(long, value_name = "1-100", default_value_t = DEFAULT_CPU_PERCENT, value_parser = value_parser!(u8).range(1..=100))]
     cpu_percent: u8,
     /// Most bytes that are transferred per second.
-    #[arg(long, value_name = "SIZE", default_value = "32m", value_parser = rate)]
-    max_rate: u64,
+    #[arg(long = "max-rate", value_name = "SIZE", default_value = "32m", value_parser = rate)]
+    #[arg(id = "max_rate")]
+    max_bytes_per_second: u64,
 }
 
 #[derive(Subcommand, Clone, Debug)]
@@ -192,11 +209,12 @@ impl BackupArgs {
         };
 
         let registry = &chain.registry;
-        let local = &registry.local;
-        let is_site = chain.data_dir.is_none() && (local.docker || registry.named().is_none());
+        let local = &registry.local_chain;
+        let is_site = chain.data_dir.is_none()
+            && (local.should_use_docker_chain || registry.named().is_none());
         is_site.then(|| SiteArgs {
-            home: local.home.clone(),
-            docker: local.docker,
+            home: local.local_chain_dir.clone(),
+            docker: local.should_use_docker_chain,
             compose_file: self.compose_file.clone(),
         })
     }
@@ -209,10 +227,13 @@ struct VerifiedBackupReport {
     #[serde(flatten)]
     manifest: Manifest,
     /// Whether the registry's part was decrypted, and not only checked for damage.
-    password_checked: bool,
+    #[serde(rename = "password_checked")]
+    was_registry_backup_decrypted: bool,
     /// Backups that `--keep` removed.
-    removed: Vec<PathBuf>,
-    seconds: f64,
+    #[serde(rename = "removed")]
+    removed_backups: Vec<PathBuf>,
+    #[serde(rename = "seconds")]
+    elapsed_secs: f64,
 }
 
 impl VerifiedBackupReport {
@@ -221,7 +242,7 @@ impl VerifiedBackupReport {
         let summary = &manifest.summary;
         let path = self.path.display();
         let size = DecimalBytes(summary.size_bytes);
-        let registry = if self.password_checked {
+        let registry = if self.was_registry_backup_decrypted {
             "encrypted; the password opens it"
         } else {
             "encrypted; the password was not checked"
@@ -230,11 +251,14 @@ impl VerifiedBackupReport {
         let mut facts = vec![
             (
                 "Backup",
-                format!("{path} {verb} ({size}, {:.1} s)", self.seconds),
+                format!("{path} {verb} ({size}, {:.1} s)", self.elapsed_secs),
             ),
             (
                 "Taken",
-                format!("{} from {}", manifest.time, summary.source_node),
+                format!(
+                    "{} from {}",
+                    manifest.started_at_rfc3339, summary.source_node
+                ),
             ),
             (
                 "Blocks",
@@ -252,7 +276,7 @@ impl VerifiedBackupReport {
             facts.push(("Authority key", advice.to_owned()));
         }
         facts.extend(
-            self.removed
+            self.removed_backups
                 .iter()
                 .map(|path| ("Removed", path.display().to_string())),
         );
@@ -273,9 +297,13 @@ pub async fn run(args: BackupArgs, sources: &SettingSources) -> anyhow::Result<E
         None => {}
     }
 
-    let url = url_of(args.directory.as_deref().unwrap_or(Path::new("")))?;
-    let password = read_password(args.access.password_file.as_deref())?;
-    let writes_archive = args.follow || plain_directory(&url).is_none();
+    let url = url_of(
+        args.destination_dir_or_url
+            .as_deref()
+            .unwrap_or(Path::new("")),
+    )?;
+    let password = read_password(args.backup_credentials.password_file.as_deref())?;
+    let writes_archive = args.archive_continuously || plain_directory(&url).is_none();
     if writes_archive {
         ensure!(password.is_some(), UsageError(NEEDS_PASSWORD.to_owned()));
         ensure!(
@@ -287,7 +315,7 @@ pub async fn run(args: BackupArgs, sources: &SettingSources) -> anyhow::Result<E
             .map_err(|error| UsageError(format!("--password-file: {error}")))?;
     }
 
-    let is_endless = args.follow || args.every.is_some();
+    let is_endless = args.archive_continuously || args.backup_interval.is_some();
 
     // If the registry is given by URL, create its client at once, to fail on mistakes that no retry
     // would correct.
@@ -311,8 +339,8 @@ pub async fn run(args: BackupArgs, sources: &SettingSources) -> anyhow::Result<E
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let work = async {
-        match job.args.every {
-            _ if job.args.follow => follow::run(Arc::clone(&job)).await,
+        match job.args.backup_interval {
+            _ if job.args.archive_continuously => follow::run(Arc::clone(&job)).await,
             Some(interval) => job.repeat(interval).await,
             None => job.once().await,
         }
@@ -321,7 +349,7 @@ pub async fn run(args: BackupArgs, sources: &SettingSources) -> anyhow::Result<E
         ended = Box::pin(work) => return ended.map(|()| ExitCode::SUCCESS),
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
-        _ = run_detached(|| Ok(io::copy(&mut io::stdin(), &mut io::sink())?)), if job.args.supervised => {}
+        _ = run_detached(|| Ok(io::copy(&mut io::stdin(), &mut io::sink())?)), if job.args.is_supervised_by_registry => {}
     }
     ensure!(is_endless, "interrupted; the backup was not completed");
     Ok(ExitCode::SUCCESS)
@@ -354,12 +382,15 @@ impl BackupJob {
 
     /// Returns the hash by which the registry identifies the archive's location.
     fn location_hash(&self) -> Hash {
-        known::location_hash(&self.destination_url, self.args.mounted_from.as_deref())
+        known::location_hash(
+            &self.destination_url,
+            self.args.destination_dir_on_host.as_deref(),
+        )
     }
 
     /// Opens the archive. Reads the secrets from their files again, since they may have changed.
     async fn session(&self) -> anyhow::Result<ArchiveSession> {
-        let access = &self.args.access;
+        let access = &self.args.backup_credentials;
         let registry = self.registry()?;
 
         // Only a regular file can be read again. Otherwise use the password from the start.
@@ -428,12 +459,12 @@ impl BackupJob {
             Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::Full { .. })) => {
                 let bases = session.archive.merged_catalog()?.base_snapshots.into_iter();
                 let newest = bases.max_by_key(|base| (base.timeline(), base.height()));
-                session.apply_retention(&newest.ok_or(error)?.holdings.chain_end.timelines);
+                session.apply_retention(&newest.ok_or(error)?.held_blocks.chain_end.timelines);
                 Box::pin(session.take_base()).await?
             }
             taken => taken?,
         };
-        let line = &new.base.holdings.chain_end.timelines;
+        let line = &new.base.held_blocks.chain_end.timelines;
         let height = new.base.height();
         let has_key = session.save_registry(line.current()).await?;
 
@@ -479,9 +510,9 @@ impl BackupJob {
                     new.summary,
                 )
             },
-            password_checked: true,
-            removed: Vec::new(),
-            seconds: started.elapsed().as_secs_f64(),
+            was_registry_backup_decrypted: true,
+            removed_backups: Vec::new(),
+            elapsed_secs: started.elapsed().as_secs_f64(),
         })
     }
 

@@ -40,7 +40,7 @@ struct Account {
 /// # Errors
 /// When an account is unknown, or the node cannot be asked.
 pub async fn run(args: BalanceArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
-    let wallet = Wallet::new(args.wallet.wallet.as_deref());
+    let wallet = Wallet::new(args.wallet.wallet_dir.as_deref());
 
     let mut accounts = Vec::new();
     for argument in &args.accounts {

@@ -25,8 +25,12 @@ const SHOWN_TRANSACTIONS: usize = 20;
 #[derive(Args, Clone, Debug)]
 pub struct BlockArgs {
     /// `latest`, a height (decimal, or 0x…), or the hash of a block.
-    #[arg(default_value = "latest", value_name = "latest|HEIGHT|HASH")]
-    pub block: String,
+    #[arg(
+        id = "block",
+        default_value = "latest",
+        value_name = "latest|HEIGHT|HASH"
+    )]
+    pub tag_height_or_hash: String,
     #[command(flatten)]
     rpc: RpcArgs,
     #[command(flatten)]
@@ -70,7 +74,7 @@ fn parse_selector(text: &str) -> Result<BlockSelector, UsageError> {
 /// # Errors
 /// When there is no such block, or the node cannot be asked.
 pub async fn run(args: BlockArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
-    let selector = parse_selector(&args.block)?;
+    let selector = parse_selector(&args.tag_height_or_hash)?;
     let node = locate::rpc(&args.rpc, sources)?;
 
     let (method, block_id) = match selector {

@@ -61,33 +61,40 @@ enum ContractCommand {
 #[derive(Args, Clone, Debug)]
 struct PayArgs {
     /// Account of the wallet that signs, by name or address; or --dev.
-    #[arg(long, value_name = "ACCOUNT", required_unless_present = "dev")]
-    from: Option<String>,
+    #[arg(
+        id = "from",
+        long = "from",
+        value_name = "ACCOUNT",
+        required_unless_present = "dev"
+    )]
+    signing_account: Option<String>,
     /// Amount to send, such as 1ether.
     #[arg(long, default_value = "0", value_name = "AMOUNT")]
     value: Amount,
     #[command(flatten)]
-    how: TransactArgs,
+    transaction_options: TransactArgs,
 }
 
 #[derive(Args, Clone, Debug)]
 struct DeployArgs {
     /// File with the ABI: the list itself, or a compiler's artifact with `abi` and `bytecode`.
-    abi: PathBuf,
+    #[arg(id = "abi", value_name = "ABI")]
+    abi_file: PathBuf,
     /// Arguments of the constructor.
     arguments: Vec<String>,
     /// File with the creation code in hex, if the ABI file has none.
-    #[arg(long, value_name = "FILE")]
-    code: Option<PathBuf>,
+    #[arg(id = "code", long = "code", value_name = "FILE")]
+    creation_code_file: Option<PathBuf>,
     #[command(flatten)]
-    pay: PayArgs,
+    sender_and_value: PayArgs,
 }
 
 /// A function of a contract, and its arguments.
 #[derive(Args, Clone, Debug)]
 struct FunctionArgs {
     /// File with the ABI: the list itself, or a compiler's artifact with `abi`.
-    abi: PathBuf,
+    #[arg(id = "abi", value_name = "ABI")]
+    abi_file: PathBuf,
     /// Address of the contract.
     contract: String,
     /// Function name, or its signature if overloaded: transfer(address,uint256).
@@ -111,7 +118,7 @@ struct SendArgs {
     #[command(flatten)]
     function: FunctionArgs,
     #[command(flatten)]
-    pay: PayArgs,
+    sender_and_value: PayArgs,
 }
 
 /// Runs a command on a contract.
@@ -121,18 +128,20 @@ struct SendArgs {
 pub async fn run(args: ContractArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     match args.command {
         ContractCommand::Deploy(args) => {
-            let (abi, code) = read_artifact(&args.abi)?;
+            let (abi, code) = read_artifact(&args.abi_file)?;
             let data = creation_data(&args, &abi, code)?;
-            let node = locate::rpc(&args.pay.how.rpc, sources)?;
-            args.pay.send(node, TxKind::Create, data, &abi).await
+            let node = locate::rpc(&args.sender_and_value.transaction_options.rpc, sources)?;
+            args.sender_and_value
+                .send(node, TxKind::Create, data, &abi)
+                .await
         }
         ContractCommand::Call(args) => call(&args, sources).await,
         ContractCommand::Send(args) => {
-            let (abi, _) = read_artifact(&args.function.abi)?;
+            let (abi, _) = read_artifact(&args.function.abi_file)?;
             let (contract, _, data) = args.function.encode_call(&abi)?;
-            let node = locate::rpc(&args.pay.how.rpc, sources)?;
+            let node = locate::rpc(&args.sender_and_value.transaction_options.rpc, sources)?;
             ensure_has_code(&node, contract).await?;
-            args.pay
+            args.sender_and_value
                 .send(node, TxKind::Call(contract), data, &abi)
                 .await
         }
@@ -181,9 +190,12 @@ impl PayArgs {
         data: Bytes,
         abi: &JsonAbi,
     ) -> anyhow::Result<ExitCode> {
-        let sender = match (&self.from, self.how.dev) {
+        let sender = match (
+            &self.signing_account,
+            self.transaction_options.dev_account_index,
+        ) {
             (None, Some(index)) => TransactionSigner::Dev(index),
-            (Some(name), None) => TransactionSigner::of_wallet(&self.how, name)?,
+            (Some(name), None) => TransactionSigner::of_wallet(&self.transaction_options, name)?,
             _ => bail!(UsageError("specify one signer: --from or --dev".to_owned())),
         };
 
@@ -193,7 +205,7 @@ impl PayArgs {
             data,
             error_abi: Some(abi),
         };
-        transact(node, &self.how, &sender, act).await
+        transact(node, &self.transaction_options, &sender, act).await
     }
 }
 
@@ -288,7 +300,7 @@ fn parse_arguments(inputs: &[Param], arguments: &[String]) -> anyhow::Result<Vec
 
 /// Returns the data of a deployment: the creation code, followed by the constructor's arguments.
 fn creation_data(args: &DeployArgs, abi: &JsonAbi, code: Option<Bytes>) -> anyhow::Result<Bytes> {
-    let code = match &args.code {
+    let code = match &args.creation_code_file {
         None => code,
         Some(path) => {
             let text = axolotl_client::read_file(path, MAX_FILE_BYTES)?;
@@ -299,7 +311,7 @@ fn creation_data(args: &DeployArgs, abi: &JsonAbi, code: Option<Bytes>) -> anyho
     let code = code.filter(|code| !code.is_empty()).with_context(|| {
         format!(
             "{} has no `bytecode`: specify a file with the creation code with --code",
-            args.abi.display()
+            args.abi_file.display()
         )
     })?;
 
@@ -356,7 +368,7 @@ impl FunctionArgs {
 }
 
 async fn call(args: &CallArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
-    let (abi, _) = read_artifact(&args.function.abi)?;
+    let (abi, _) = read_artifact(&args.function.abi_file)?;
     let (contract, function, data) = args.function.encode_call(&abi)?;
     let node = locate::rpc(&args.rpc, sources)?;
 
@@ -397,7 +409,7 @@ mod tests {
 
     fn function(path: &Path, name: &str, arguments: &[&str]) -> anyhow::Result<String> {
         let args = FunctionArgs {
-            abi: path.to_owned(),
+            abi_file: path.to_owned(),
             contract: format!("0x{}", "12".repeat(20)),
             function: name.to_owned(),
             arguments: arguments.iter().map(|word| (*word).to_owned()).collect(),

@@ -31,8 +31,8 @@ pub struct HealthArgs {
     #[arg(long, env = "HTTP_PORT", default_value_t = 8080, value_name = "PORT")]
     pub http_port: u16,
     /// Check readiness (/readyz) instead of liveness (/livez).
-    #[arg(long)]
-    pub ready: bool,
+    #[arg(id = "ready", long = "ready")]
+    pub should_check_readiness: bool,
     /// Request timeout.
     #[arg(long, default_value = "3s", value_parser = options::parse_duration, value_name = "TIME")]
     pub timeout: Duration,
@@ -46,7 +46,11 @@ pub struct HealthArgs {
 /// # Errors
 /// When the HTTP client cannot be set up, or standard output is closed.
 pub async fn run(args: HealthArgs) -> anyhow::Result<ExitCode> {
-    let probe = if args.ready { "/readyz" } else { "/livez" };
+    let probe = if args.should_check_readiness {
+        "/readyz"
+    } else {
+        "/livez"
+    };
     let address = SocketAddr::new(connect_address(args.bind_addr), args.http_port);
     let client = http::client_with_token(TlsTrust::Everybody, None, args.timeout)?;
 

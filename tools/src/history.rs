@@ -98,11 +98,11 @@ impl<'a> HistoryReader<'a> {
             let held_blocks = history.holds();
             let response = self.offer(Some(held_blocks.clone())).await?;
 
-            let blocks_to_serve = response.missing_blocks.intersection(&held_blocks);
+            let blocks_to_serve = response.blocks_no_node_holds.intersection(&held_blocks);
             let is_idle = response.relayed_block_request.is_none()
                 && last_request_at.elapsed() > IDLE_TIMEOUT;
             if blocks_to_serve.is_empty() || is_idle {
-                return Ok(response.missing_blocks);
+                return Ok(response.blocks_no_node_holds);
             }
 
             let total = bar.length().unwrap_or(0).max(blocks_to_serve.count());
@@ -143,7 +143,7 @@ pub(crate) fn size_of_block(block: &UnverifiedBlock) -> usize {
     let receipts = block.receipts.as_ref().map_or(0, |receipts| receipts.len());
     let revert_reasons = block.revert_reasons.as_ref().map_or(0, Vec::len);
     size_of::<UnverifiedBlock>()
-        + block.block.len()
+        + block.encoded_block.len()
         + block.proof.size()
         + receipts
         + revert_reasons

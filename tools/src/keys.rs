@@ -67,11 +67,17 @@ Remove the old directory when the new key votes.")]
 #[derive(Args, Clone, Debug)]
 pub struct RotateArgs {
     /// Data directory to create, on the same file system as the old one.
-    #[arg(value_name = "NEW_DIR")]
-    pub new_dir: PathBuf,
+    #[arg(id = "new_dir", value_name = "NEW_DIR")]
+    pub new_data_dir: PathBuf,
     /// Data directory of the stopped node.
-    #[arg(long, env = "DATA_DIR", default_value = "data", value_name = "DIR")]
-    pub data_dir: PathBuf,
+    #[arg(
+        long = "data-dir",
+        env = "DATA_DIR",
+        default_value = "data",
+        value_name = "DIR"
+    )]
+    #[arg(id = "data_dir")]
+    pub old_data_dir: PathBuf,
     #[command(flatten)]
     password: KeyPasswordArgs,
     #[command(flatten)]
@@ -161,23 +167,23 @@ pub fn run(args: KeysArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn rotate(args: &RotateArgs) -> anyhow::Result<()> {
-    check_data_dir(&args.data_dir)?;
-    if is_data_dir(&args.new_dir)? {
+    check_data_dir(&args.old_data_dir)?;
+    if is_data_dir(&args.new_data_dir)? {
         bail!(
             "{}: it is already a data directory; specify a new one",
-            args.new_dir.display()
+            args.new_data_dir.display()
         );
     }
 
-    let old = args.password.open(&args.data_dir)?;
+    let old = args.password.open(&args.old_data_dir)?;
     if old.record(CONFLICT_RECORD)?.is_some() {
         bail!(
             "{}: its chain contradicts a record of the authority; see `axolotl conflict show`",
-            args.data_dir.display()
+            args.old_data_dir.display()
         );
     }
 
-    let new = args.password.open(&args.new_dir)?;
+    let new = args.password.open(&args.new_data_dir)?;
     old.copy_genesis_to(&new)?;
     old.move_chain_to(&new)?;
     new.mark_stopped()?;
@@ -186,14 +192,14 @@ fn rotate(args: &RotateArgs) -> anyhow::Result<()> {
     let new_key = new.key().public();
     if args.output.json {
         return output::print_json(&json!({
-            "data_dir": args.new_dir,
+            "data_dir": args.new_data_dir,
             "public_key": new_key,
             "volume_id": new.volume_id(),
             "old_public_key": old_key,
         }));
     }
     output::print(&table::key_value_lines(&[
-        ("Data directory", args.new_dir.display().to_string()),
+        ("Data directory", args.new_data_dir.display().to_string()),
         ("Public key", new_key.to_string()),
         ("Old key", old_key.to_string()),
     ]))

@@ -185,7 +185,7 @@ impl LocalChain {
         let (registry_port, gateway_port) = home
             .as_ref()
             .and_then(ChainHome::description)
-            .map(|saved| (saved.registry_port, saved.port))
+            .map(|saved| (saved.registry_port, saved.gateway_port))
             .unzip();
         let announced_gateway_port = || {
             registry?

@@ -120,7 +120,7 @@ impl ChainArgs {
             admin_token_file: path("ADMIN_TOKEN_FILE"),
             ..Self::default()
         };
-        args.registry.local.home = path("AXOLOTL_HOME");
+        args.registry.local_chain.local_chain_dir = path("AXOLOTL_HOME");
         args
     }
 
@@ -133,7 +133,7 @@ impl ChainArgs {
         let Some(directory) = &self.data_dir else {
             let search = ChainSearch {
                 setting_sources: sources,
-                local_args: &self.registry.local,
+                local_args: &self.registry.local_chain,
                 purpose,
             };
             return search.run();
@@ -152,7 +152,7 @@ impl ChainArgs {
     pub(crate) fn lone_gateway(&self, sources: &SettingSources) -> Option<String> {
         let search = ChainSearch {
             setting_sources: sources,
-            local_args: &self.registry.local,
+            local_args: &self.registry.local_chain,
             purpose: ChainSearchPurpose::Read,
         };
         search.lone_gateway()
@@ -224,11 +224,11 @@ pub fn registry(args: &RegistryArgs, sources: &SettingSources) -> anyhow::Result
 
 /// Returns a client of the chain's JSON-RPC.
 pub(crate) fn rpc(args: &RpcArgs, sources: &SettingSources) -> anyhow::Result<JsonRpcClient> {
-    check_url("--rpc", &args.endpoint.rpc)?;
+    check_url("--rpc", &args.endpoint.rpc_url)?;
 
     let search = ChainSearch {
         setting_sources: sources,
-        local_args: &args.local,
+        local_args: &args.local_chain,
         purpose: ChainSearchPurpose::Rpc,
     };
     let target = search.run()?;

@@ -35,8 +35,8 @@ const MAX_LINE_BYTES: usize = 1 << 20;
 #[derive(Args, Clone, Debug)]
 pub struct LogsArgs {
     /// A node's label, `registry`, `gateway` or `supervisor`.
-    #[arg(default_value = "registry")]
-    node: NodeId,
+    #[arg(id = "node", value_name = "NODE", default_value = "registry")]
+    node_or_service: NodeId,
     /// Keep printing new lines.
     #[arg(short, long)]
     follow: bool,
@@ -55,7 +55,7 @@ impl LogsArgs {
         if self.json {
             return output::print(&format!(
                 "{}\n",
-                json!({ "source": self.node, "line": line })
+                json!({ "source": self.node_or_service, "line": line })
             ));
         }
         output::print(&format!("{line}\n"))
@@ -69,7 +69,7 @@ impl LogsArgs {
 pub async fn run(args: LogsArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let target = args.chain.find(sources, ChainSearchPurpose::Operate)?;
     if let LocatedChain::Local(chain) = &target
-        && let Some(log) = chain.log(args.node.as_str())
+        && let Some(log) = chain.log(args.node_or_service.as_str())
     {
         print_local_log(&args, log)?;
     } else {
@@ -127,7 +127,7 @@ fn print_local_log(args: &LogsArgs, log: LogLocation) -> anyhow::Result<()> {
 
 /// Prints the registry's events about a node, or all events if the registry's log was requested.
 async fn print_registry_events(args: &LogsArgs, registry: &RegistryClient) -> anyhow::Result<()> {
-    let node = Some(&args.node).filter(|name| name.as_str() != "registry");
+    let node = Some(&args.node_or_service).filter(|name| name.as_str() != "registry");
     let status = registry.status().await?;
     let newest_decision_id = status
         .recent_decisions
@@ -155,7 +155,7 @@ async fn print_registry_events(args: &LogsArgs, registry: &RegistryClient) -> an
         backlog.drain(..backlog.len().saturating_sub(args.tail));
     }
 
-    let name = &args.node;
+    let name = &args.node_or_service;
     ensure!(
         is_known_node,
         "{name} has no log on this machine, and is not a node; `axolotl nodes` lists them"

@@ -44,7 +44,8 @@ pub struct NodesArgs {
 /// The validators of an epoch, as a node reports them (`axolotl_getMembership`).
 #[derive(Clone, Debug, Deserialize)]
 pub(super) struct Membership {
-    pub(super) quorum: usize,
+    #[serde(rename = "quorum")]
+    pub(super) quorum_size: usize,
     pub(super) validators: Vec<Member>,
 }
 
@@ -78,7 +79,7 @@ pub async fn run(args: NodesArgs, sources: &SettingSources) -> anyhow::Result<Ex
         return command.run(sources).await;
     }
 
-    check_url("--rpc", &args.rpc.rpc)?;
+    check_url("--rpc", &args.rpc.rpc_url)?;
     let target = args.chain.find(sources, ChainSearchPurpose::Read)?;
     // A local chain whose registry is stopped is no error yet: a node may still answer.
     let registry_status = match (args.chain.reader(&target, sources), &target) {
@@ -216,7 +217,7 @@ fn seen_by(
 fn registered_json(node: &NodeStatus) -> Value {
     json!({
         "id": node.id, "peer_id": node.peer_id, "state": node.state, "role": node.role,
-        "height": node.height, "rpc_url": rpc_url_of(node), "voting": node.voting, "symptom": node.voting_fault,
+        "height": node.height, "rpc_url": rpc_url_of(node), "voting": node.is_voting, "symptom": node.voting_fault,
         "proposal_faults": node.block_proposal_faults,
     })
 }

@@ -64,7 +64,7 @@ impl ViewArgs {
 #[derive(Args, Clone, Debug)]
 pub struct VerbArgs {
     #[command(flatten)]
-    view: ViewArgs,
+    chain_and_output: ViewArgs,
     /// Return once the registry has accepted the request.
     #[arg(long)]
     no_wait: bool,
@@ -72,8 +72,8 @@ pub struct VerbArgs {
     #[arg(long, default_value = "10m", value_parser = options::parse_duration, value_name = "TIME")]
     timeout: Duration,
     /// Do not ask before an irreversible step.
-    #[arg(short, long)]
-    yes: bool,
+    #[arg(id = "yes", short = 'y', long = "yes")]
+    skip_confirmation: bool,
 }
 
 /// How far a change has progressed.
@@ -138,10 +138,13 @@ struct ChainOperation<'a> {
 
 impl<'a> ChainOperation<'a> {
     fn new(args: &'a VerbArgs, sources: &SettingSources) -> anyhow::Result<Self> {
-        let target = args.view.chain.find(sources, ChainSearchPurpose::Operate)?;
+        let target = args
+            .chain_and_output
+            .chain
+            .find(sources, ChainSearchPurpose::Operate)?;
         Ok(Self {
             args,
-            registry: args.view.chain.operator(&target)?,
+            registry: args.chain_and_output.chain.operator(&target)?,
             chain: target,
         })
     }
@@ -149,7 +152,7 @@ impl<'a> ChainOperation<'a> {
     /// Prints an irreversible consequence, and asks for confirmation unless `--yes` was given.
     fn confirm(&self, consequence: &str) -> anyhow::Result<()> {
         output::note(&format!("{consequence}\nChain: {}", self.chain));
-        if self.args.yes {
+        if self.args.skip_confirmation {
             return Ok(());
         }
         ask("Continue?", "--yes")
@@ -161,7 +164,7 @@ impl<'a> ChainOperation<'a> {
         decisions: &[Notice],
         progress: impl Fn(&StatusResponse) -> ChangeProgress,
     ) -> anyhow::Result<ExitCode> {
-        let is_json = self.args.view.output.json;
+        let is_json = self.args.chain_and_output.output.json;
         if !is_json {
             output::print(&messages(decisions))?;
         }

@@ -81,15 +81,20 @@ pub enum OwnerCommand {
 #[derive(Args, Clone, Debug)]
 pub struct SignerArgs {
     #[command(flatten)]
-    key: KeyArgs,
+    signing_key: KeyArgs,
     /// Genesis document of the chain; every node keeps it as genesis.json.
-    #[arg(long, env = "GENESIS_FILE", value_name = "FILE")]
-    genesis: PathBuf,
+    #[arg(
+        id = "genesis",
+        long = "genesis",
+        env = "GENESIS_FILE",
+        value_name = "FILE"
+    )]
+    genesis_file: PathBuf,
 }
 
 impl SignerArgs {
     fn read(&self) -> anyhow::Result<Approver> {
-        Approver::new(&self.genesis, &self.key)
+        Approver::new(&self.genesis_file, &self.signing_key)
     }
 }
 
@@ -97,8 +102,8 @@ impl SignerArgs {
 #[derive(Args, Clone, Debug)]
 pub struct DeliveryArgs {
     /// Write the signature to this file for `axolotl owner submit`, instead of sending it to the registry.
-    #[arg(long, value_name = "FILE")]
-    out: Option<PathBuf>,
+    #[arg(id = "out", long = "out", value_name = "FILE")]
+    signature_output_file: Option<PathBuf>,
     #[command(flatten)]
     registry: RegistryArgs,
     #[command(flatten)]
@@ -133,8 +138,8 @@ pub struct RevokeArgs {
 #[derive(Args, Clone, Debug)]
 pub struct SubmitArgs {
     /// File that `endorse --out`, `revoke --out` or `approve --file` wrote.
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[arg(id = "file", value_name = "FILE")]
+    signed_input_file: PathBuf,
     #[command(flatten)]
     registry: RegistryArgs,
     #[command(flatten)]
@@ -147,12 +152,12 @@ pub struct SubmitArgs {
 #[derive(Args, Clone, Debug)]
 pub struct ApproveArgs {
     /// Hash of the motion or record that you have reviewed. An epoch number would not do: the registry can sign two records with one.
-    #[arg(value_name = "RECORD")]
-    record: Hash,
+    #[arg(id = "record", value_name = "RECORD")]
+    reviewed_record_hash: Hash,
     #[command(flatten)]
-    key: KeyArgs,
+    signing_key: KeyArgs,
     #[command(flatten)]
-    pending: PendingArgs,
+    pending_changes_source: PendingArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -161,18 +166,19 @@ pub struct ApproveArgs {
 #[derive(Args, Clone, Debug)]
 pub struct AppointArgs {
     /// Public key of the new registry, from `axolotl authority new-key`.
-    #[arg(value_name = "PUBLIC_KEY")]
-    authority: PublicKey,
+    #[arg(id = "authority", value_name = "PUBLIC_KEY")]
+    new_authority_key: PublicKey,
     /// File with the appointment: created by the first signer, completed by the others.
-    #[arg(long, value_name = "FILE")]
-    file: PathBuf,
+    #[arg(id = "file", long = "file", value_name = "FILE")]
+    shared_appointment_file: PathBuf,
     /// Authority generation [default: that in the file, or one above the last that the chain has recorded]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-    generation: Option<u64>,
+    #[arg(long = "generation", value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(id = "generation")]
+    authority_generation: Option<u64>,
     #[command(flatten)]
     signer: SignerArgs,
     #[command(flatten)]
-    records: RecordsArgs,
+    signed_records: RecordsArgs,
     #[command(flatten)]
     rpc: RpcArgs,
     #[command(flatten)]
@@ -183,14 +189,14 @@ pub struct AppointArgs {
 #[derive(Args, Clone, Debug)]
 pub struct AcceptLossArgs {
     /// Epoch in force, as `axolotl status` shows it.
-    #[arg(long, value_name = "N")]
-    epoch: u64,
+    #[arg(id = "epoch", long = "epoch", value_name = "N")]
+    current_epoch: u64,
     /// Approve only `axolotl backup disown` of this timeline, and no forced recovery.
-    #[arg(long, value_name = "TIMELINE")]
-    disown: Option<u64>,
+    #[arg(id = "disown", long = "disown", value_name = "TIMELINE")]
+    timeline_to_disown: Option<u64>,
     /// File with the approvals: created by the first signer, completed by the others.
-    #[arg(long, value_name = "FILE")]
-    file: PathBuf,
+    #[arg(id = "file", long = "file", value_name = "FILE")]
+    shared_approvals_file: PathBuf,
     #[command(flatten)]
     signer: SignerArgs,
     #[command(flatten)]
@@ -201,12 +207,12 @@ pub struct AcceptLossArgs {
 #[derive(Args, Clone, Debug)]
 pub struct ApproveRestartArgs {
     /// File that `axolotl snapshot restart sign` wrote.
-    #[arg(long, value_name = "FILE")]
-    file: PathBuf,
+    #[arg(id = "file", long = "file", value_name = "FILE")]
+    restart_record_file: PathBuf,
     #[command(flatten)]
     signer: SignerArgs,
     #[command(flatten)]
-    records: RecordsArgs,
+    signed_records: RecordsArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -222,17 +228,17 @@ pub async fn run(args: OwnerArgs, sources: &SettingSources) -> anyhow::Result<Ex
         }
         OwnerCommand::Endorse(args) => endorse(&args, sources).await?,
         OwnerCommand::Revoke(args) => revoke(&args, sources).await?,
-        OwnerCommand::Submit(args) if is_list_of_changes(&args.file) => {
+        OwnerCommand::Submit(args) if is_list_of_changes(&args.signed_input_file) => {
             submit_approvals(args, sources).await?;
         }
         OwnerCommand::Submit(args) => {
-            let request = read_endorsement_request(&args.file)?;
+            let request = read_endorsement_request(&args.signed_input_file)?;
             submit(request, &args.registry, &args.output, sources).await?;
         }
         OwnerCommand::Changes(args) => {
             args.show(
                 sources,
-                |change| !change.approving_owners.is_empty(),
+                |change| !change.owners_entitled_to_approve.is_empty(),
                 "No change is waiting for the owners.\n",
             )
             .await?;
@@ -240,10 +246,14 @@ pub async fn run(args: OwnerArgs, sources: &SettingSources) -> anyhow::Result<Ex
         OwnerCommand::History(args) => history::run(&args, sources).await?,
         OwnerCommand::Appoint(args) => {
             let owner = args.signer.read()?;
-            let mut nomination =
-                AppointmentDraft::open(&args.file, &owner, args.authority, args.generation)?;
+            let mut nomination = AppointmentDraft::open(
+                &args.shared_appointment_file,
+                &owner,
+                args.new_authority_key,
+                args.authority_generation,
+            )?;
             nomination
-                .sign_as_owner(|| locate::rpc(&args.rpc, sources), &args.records)
+                .sign_as_owner(|| locate::rpc(&args.rpc, sources), &args.signed_records)
                 .await?;
             nomination.report(&args.output)?;
         }
@@ -268,7 +278,7 @@ async fn endorse(args: &EndorseArgs, sources: &SettingSources) -> anyhow::Result
     let request = EndorsementRequest::Endorse(Endorsement {
         owner_key: key.public(),
         node_key,
-        volume,
+        volume_id: volume,
         signature,
     });
     deliver(request, &args.delivery, sources).await
@@ -305,7 +315,7 @@ async fn deliver(
     delivery: &DeliveryArgs,
     sources: &SettingSources,
 ) -> anyhow::Result<()> {
-    let Some(file) = &delivery.out else {
+    let Some(file) = &delivery.signature_output_file else {
         return submit(request, &delivery.registry, &delivery.output, sources).await;
     };
 
@@ -344,12 +354,12 @@ async fn submit(
 async fn submit_approvals(args: SubmitArgs, sources: &SettingSources) -> anyhow::Result<()> {
     let node = locate::rpc(
         &RpcArgs {
-            local: args.registry.local,
+            local_chain: args.registry.local_chain,
             endpoint: args.node,
         },
         sources,
     )?;
-    let states = pending::submit(&node, &args.file).await?;
+    let states = pending::submit(&node, &args.signed_input_file).await?;
 
     if args.output.json {
         return output::print_json(&Vec::from_iter(
@@ -364,9 +374,9 @@ async fn submit_approvals(args: SubmitArgs, sources: &SettingSources) -> anyhow:
 }
 
 async fn approve(args: &ApproveArgs, sources: &SettingSources) -> anyhow::Result<()> {
-    let key = args.key.open()?;
-    let pending = args.pending.open(sources)?;
-    let record = args.record;
+    let key = args.signing_key.open()?;
+    let pending = args.pending_changes_source.open(sources)?;
+    let record = args.reviewed_record_hash;
 
     let changes = pending.changes().await?;
     let Some(change) = changes
@@ -379,7 +389,7 @@ async fn approve(args: &ApproveArgs, sources: &SettingSources) -> anyhow::Result
     };
     let Some(owner) = change
         .report
-        .approving_owners
+        .owners_entitled_to_approve
         .iter()
         .find(|owner| owner.key == key.public())
     else {
@@ -406,9 +416,13 @@ async fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
     let (_, approvals) = args
         .signer
         .read()?
-        .accept_loss(args.epoch, args.disown, &args.file)
+        .accept_loss(
+            args.current_epoch,
+            args.timeline_to_disown,
+            &args.shared_approvals_file,
+        )
         .await?;
-    let command = match args.disown {
+    let command = match args.timeline_to_disown {
         Some(_) => "backup disown",
         None => "recover",
     };
@@ -416,11 +430,13 @@ async fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
     // This command cannot tell whether the approvals suffice: it has only the genesis, and the
     // owners may have changed since.
     if args.output.json {
-        output::print_json(&json!({ "file": args.file, "approvals": approvals.len() }))
+        output::print_json(
+            &json!({ "file": args.shared_approvals_file, "approvals": approvals.len() }),
+        )
     } else {
         output::print(&format!(
             "Approvals in {}: {}. `axolotl {command} --approvals` needs those of the owners of more than two thirds of the seats.\n",
-            args.file.display(),
+            args.shared_approvals_file.display(),
             approvals.len()
         ))
     }
@@ -428,7 +444,7 @@ async fn accept_loss(args: &AcceptLossArgs) -> anyhow::Result<()> {
 
 async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
     let approver = args.signer.read()?;
-    let mut signed = read_restart(&args.file)?;
+    let mut signed = read_restart(&args.restart_record_file)?;
     let ownership = signed
         .record
         .ownership
@@ -440,15 +456,15 @@ async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
             .is_some(),
         "{}: not the key of an owner in {}",
         approver.signing_key.path().display(),
-        args.file.display()
+        args.restart_record_file.display()
     );
 
     approver
-        .approve_restart(&mut signed, &args.file, &args.records)
+        .approve_restart(&mut signed, &args.restart_record_file, &args.signed_records)
         .await?;
 
     // Show the owner what was approved.
-    let base = signed.record.base_height;
+    let base = signed.record.starts_after_height;
     output::note(&format!(
         "every block above {base} is given up, and the seats are these:"
     ));
@@ -482,7 +498,7 @@ async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
         signed
             .approvals
             .iter()
-            .any(|approval| approval.key == share.key)
+            .any(|approval| approval.signer_key == share.key)
     };
     let approving: Vec<_> = ownership
         .shares()
@@ -492,7 +508,9 @@ async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
         .collect();
 
     if args.output.json {
-        return output::print_json(&json!({ "file": args.file, "approved_by": approving }));
+        return output::print_json(
+            &json!({ "file": args.restart_record_file, "approved_by": approving }),
+        );
     }
     let names: Vec<String> = approving.iter().map(ToString::to_string).collect();
     output::print(&format!(

@@ -27,8 +27,8 @@ pub(crate) use self::download::save;
 #[derive(Args, Clone, Debug)]
 pub struct VerifyArgs {
     /// Proof from `axolotl tx --proof` or from the explorer, or a response of `axolotl_getReceiptProof`.
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[arg(id = "file", value_name = "FILE")]
+    proof_file: PathBuf,
     /// SHA-256 of the chain's genesis, as printed by `axolotl genesis show`.
     #[arg(long, env = "GENESIS_HASH", value_name = "HASH")]
     #[arg(value_parser = value::parsed::<Hash>("64 hexadecimal digits, as `axolotl genesis show` prints them"))]
@@ -55,8 +55,8 @@ pub fn verify(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
         )
     );
 
-    let name = args.file.display();
-    let text = user_file::read_up_to(&args.file, MAX_PROOF_BYTES as u64)
+    let name = args.proof_file.display();
+    let text = user_file::read_up_to(&args.proof_file, MAX_PROOF_BYTES as u64)
         .with_context(|| format!("cannot read the proof {name}"))?;
     let checked = response::extract_proof(&text)
         .and_then(|proof| ReceiptProof::parse(proof.as_bytes()))

@@ -194,7 +194,7 @@ async fn execute(
         Command::Backup(args) => backup::back_up(&args, sources).await,
         Command::Restore(args) => {
             ensure!(
-                !args.operator.names_local_chain(sources),
+                !args.registry_access.names_local_chain(sources),
                 UsageError("name the directory to restore into with --data-dir".to_owned())
             );
             backup::restore(&args, open_archive(&args, sources)?).await
@@ -218,7 +218,7 @@ async fn take_over(args: &OperatorArgs, sources: &SettingSources) -> anyhow::Res
 
     let request = RecoverRequest {
         epoch_in_force: membership.epoch.context("there is no chain yet")?,
-        take_over: true,
+        take_over_from_other_registry: true,
         ..RecoverRequest::default()
     };
     let decision = post_command(&registry, "/recover", Some(json!(request))).await?;

@@ -55,42 +55,45 @@ const NEW_SITE_HEADING: &str = "The restored site";
 #[derive(Args, Clone, Debug, Default)]
 pub struct RestoreArgs {
     /// A directory or s3:// URL that `axolotl backup` wrote to, or a snapshot file [default: BACKUP_URL, if the chain's settings survive].
-    source: Option<PathBuf>,
+    #[arg(id = "source", value_name = "SOURCE")]
+    backup_or_snapshot_location: Option<PathBuf>,
     /// With a snapshot file: the chain's genesis.json.
     #[arg(
-        long,
+        long = "genesis",
         value_name = "FILE",
         requires = "source",
         conflicts_with = "claims"
     )]
-    genesis: Option<PathBuf>,
+    #[arg(id = "genesis")]
+    genesis_file: Option<PathBuf>,
     /// Print the plan, and change nothing.
     #[arg(long)]
     dry_run: bool,
     /// Also use this data directory of a surviving node; repeat for each.
-    #[arg(long, value_name = "DIR")]
-    disk: Vec<PathBuf>,
+    #[arg(id = "disk", long = "disk", value_name = "DIR")]
+    surviving_data_dirs: Vec<PathBuf>,
     /// Restart from this block, and drop all later ones. Repeating the command only finishes that restart, unless --timeline names
     /// the timeline that it started.
-    #[arg(long, value_name = "N")]
-    height: Option<u64>,
+    #[arg(id = "height", long = "height", value_name = "N")]
+    restart_from_height: Option<u64>,
     /// Restart from this timeline of `axolotl backup list` [default: the latest].
-    #[arg(long, value_name = "N")]
-    timeline: Option<TimelineSelector>,
+    #[arg(id = "timeline", long = "timeline", value_name = "N")]
+    restart_from_timeline: Option<TimelineSelector>,
     /// The new epoch, which only `up --from-snapshot` lets the operator choose.
     #[arg(skip)]
-    epoch: Option<u64>,
+    new_epoch: Option<u64>,
     /// Restart the chain into the home, but start nothing: its data directories are for machines that you run by hand.
     #[arg(long, conflicts_with_all = ["unpack", "claims", "docker"])]
     no_start: bool,
     /// Start nothing, but write snapshot, genesis, registry backup and settings to this new directory.
-    #[arg(long, value_name = "DIR")]
-    unpack: Option<PathBuf>,
+    #[arg(id = "unpack", long = "unpack", value_name = "DIR")]
+    unpack_into_dir: Option<PathBuf>,
     /// For the Helm chart and the playbooks: start nothing, but fill DIR/registry and DIR/node1.
-    #[arg(long, value_name = "DIR", hide = true, conflicts_with_all = ["unpack", "docker"])]
-    claims: Option<PathBuf>,
+    #[arg(long = "claims", value_name = "DIR", hide = true, conflicts_with_all = ["unpack", "docker"])]
+    #[arg(id = "claims")]
+    volume_claims_dir: Option<PathBuf>,
     #[command(flatten)]
-    access: AccessArgs,
+    backup_credentials: AccessArgs,
     /// Where the chain ran, or is to run.
     #[command(flatten)]
     pub site: SiteArgs,
@@ -103,32 +106,38 @@ pub struct RestoreArgs {
     #[arg(long, help_heading = CONSENT_HEADING)]
     old_site_is_off: bool,
     /// JSON-RPC address that must not answer, besides those of the nodes in the backup; repeat for each.
-    #[arg(long, value_name = "URL", help_heading = CONSENT_HEADING)]
-    old_node: Vec<String>,
+    #[arg(id = "old_node", long = "old-node", value_name = "URL", help_heading = CONSENT_HEADING)]
+    old_node_rpc_urls: Vec<String>,
     /// For a forced recovery of a chain with offline keys: file from `axolotl authority accept-loss`.
-    #[arg(long, value_name = "FILE", help_heading = CONSENT_HEADING)]
-    approvals: Option<PathBuf>,
+    #[arg(long = "approvals", value_name = "FILE", help_heading = CONSENT_HEADING)]
+    #[arg(id = "approvals")]
+    loss_approvals_file: Option<PathBuf>,
     /// Appointment of the authority key, from `axolotl authority appoint`.
-    #[arg(long, value_name = "FILE", help_heading = CONSENT_HEADING)]
-    appointment: Option<PathBuf>,
+    #[arg(long = "appointment", value_name = "FILE", help_heading = CONSENT_HEADING)]
+    #[arg(id = "appointment")]
+    authority_appointment_file: Option<PathBuf>,
     /// For a restart: file with the authority key, unless the registry or backup has it, or AUTHORITY_COMMAND signs.
-    #[arg(long, value_name = "FILE", help_heading = CONSENT_HEADING)]
-    authority_key: Option<PathBuf>,
+    #[arg(long = "authority-key", value_name = "FILE", help_heading = CONSENT_HEADING)]
+    #[arg(id = "authority_key")]
+    authority_key_file: Option<PathBuf>,
     /// Validators after a restart, 1 to 10 [default: as before].
-    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(1..=10), help_heading = NEW_SITE_HEADING)]
-    nodes: Option<u8>,
+    #[arg(long = "nodes", value_name = "N", value_parser = value_parser!(u8).range(1..=10), help_heading = NEW_SITE_HEADING)]
+    #[arg(id = "nodes")]
+    validator_count: Option<u8>,
     /// Spares, 0 to 16 [default: as before].
     #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=i64::from(MAX_SPARES)), help_heading = NEW_SITE_HEADING)]
     spares: Option<u8>,
     /// JSON-RPC port for clients [default: as before].
-    #[arg(long, env = "GATEWAY_PORT", value_name = "PORT", value_parser = value::within("a port", 1..=u16::MAX), help_heading = NEW_SITE_HEADING)]
-    port: Option<u16>,
+    #[arg(long = "port", env = "GATEWAY_PORT", value_name = "PORT", value_parser = value::within("a port", 1..=u16::MAX), help_heading = NEW_SITE_HEADING)]
+    #[arg(id = "port")]
+    gateway_port: Option<u16>,
     /// Port of the registry [default: as before].
     #[arg(long, env = "REGISTRY_PORT", value_name = "PORT", value_parser = value::within("a port", 1..=u16::MAX), help_heading = NEW_SITE_HEADING)]
     registry_port: Option<u16>,
     /// Time for the chain to take transactions, once its data is in place.
-    #[arg(long, default_value = "10m", value_parser = options::parse_duration, value_name = "TIME", help_heading = NEW_SITE_HEADING)]
-    timeout: Duration,
+    #[arg(long = "timeout", default_value = "10m", value_parser = options::parse_duration, value_name = "TIME", help_heading = NEW_SITE_HEADING)]
+    #[arg(id = "timeout")]
+    startup_timeout: Duration,
 }
 
 impl RestoreArgs {
@@ -140,9 +149,9 @@ impl RestoreArgs {
     ) -> anyhow::Result<StartupOptions> {
         let overrides = RestoreStartOverrides {
             spare_count: self.spares,
-            gateway_port: self.port,
+            gateway_port: self.gateway_port,
             registry_port: self.registry_port,
-            startup_timeout: self.timeout,
+            startup_timeout: self.startup_timeout,
             is_silent: self.output.json,
         };
         StartupOptions::for_restore(&self.site, overrides, settings, environment)
@@ -159,10 +168,14 @@ pub async fn run(
     mut settings: ProcessSettings,
     environment: Environment,
 ) -> anyhow::Result<ExitCode> {
-    let target = if let Some(claims) = args.claims.as_deref().map(MountedVolumeClaims::under) {
+    let target = if let Some(claims) = args
+        .volume_claims_dir
+        .as_deref()
+        .map(MountedVolumeClaims::under)
+    {
         claims.adjust_arguments(&mut args, &mut settings.sources);
         RestoreTarget::Claims(claims)
-    } else if let Some(directory) = &args.unpack {
+    } else if let Some(directory) = &args.unpack_into_dir {
         RestoreTarget::UnpackDirectory(directory.clone())
     } else if args.no_start {
         RestoreTarget::StoppedSite

@@ -21,13 +21,13 @@ use crate::{
 pub struct SendArgs {
     /// Sender (a name or address of the wallet; omitted with --dev), recipient (an address or a name), and amount: a
     /// number and `ether`, `gwei` or `wei`; without a unit it is wei.
-    #[arg(num_args = 2..=4, required = true, value_names = ["FROM", "TO", "AMOUNT"])]
-    pub words: Vec<String>,
+    #[arg(id = "words", num_args = 2..=4, required = true, value_names = ["FROM", "TO", "AMOUNT"])]
+    pub sender_recipient_and_amount: Vec<String>,
     /// Call data, hexadecimal.
     #[arg(long, value_name = "HEX")]
     data: Option<Bytes>,
     #[command(flatten)]
-    how: TransactArgs,
+    transaction_options: TransactArgs,
 }
 
 /// Sends a transaction. The exit code is 1 if the transaction fails, or is not final in time.
@@ -35,8 +35,11 @@ pub struct SendArgs {
 /// # Errors
 /// When the transaction cannot be sent; the message says what to do.
 pub async fn run(args: SendArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
-    let how = &args.how;
-    let (sender, to, amount) = match (args.words.as_slice(), how.dev) {
+    let how = &args.transaction_options;
+    let (sender, to, amount) = match (
+        args.sender_recipient_and_amount.as_slice(),
+        how.dev_account_index,
+    ) {
         ([to, amount], Some(index)) => (TransactionSigner::Dev(index), to, amount),
         ([from, to, amount], None) => {
             // Reject an invalid amount before the more expensive step of opening the wallet.

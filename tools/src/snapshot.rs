@@ -102,15 +102,16 @@ The nodes verify every block. The command ends when they have all that this copy
 #[derive(Args, Clone, Debug)]
 pub struct ExportArgs {
     /// Output file; an existing one is replaced once the export is complete.
-    pub file: PathBuf,
+    #[arg(id = "file", value_name = "FILE")]
+    pub snapshot_output_file: PathBuf,
     /// Data directory of the node, which must be stopped.
     #[arg(long, env = "DATA_DIR", default_value = "data", value_name = "DIR")]
     pub data_dir: PathBuf,
     #[command(flatten)]
     password: KeyPasswordArgs,
     /// Add all blocks that the node has, with their receipts. Without them a new node fetches them from its peers.
-    #[arg(long)]
-    pub blocks: bool,
+    #[arg(id = "blocks", long = "blocks")]
+    pub should_include_blocks: bool,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -121,8 +122,8 @@ pub struct ImportArgs {
     /// File to read.
     pub file: PathBuf,
     /// Genesis document of the chain.
-    #[arg(long, value_name = "FILE")]
-    pub genesis: PathBuf,
+    #[arg(id = "genesis", long = "genesis", value_name = "FILE")]
+    pub genesis_file: PathBuf,
     /// Data directory to create; it must be empty or not exist.
     #[arg(long, env = "DATA_DIR", default_value = "data", value_name = "DIR")]
     pub data_dir: PathBuf,
@@ -138,11 +139,11 @@ pub struct VerifyArgs {
     /// File to read.
     pub file: PathBuf,
     /// Genesis document of the chain.
-    #[arg(long, value_name = "FILE")]
-    pub genesis: PathBuf,
+    #[arg(id = "genesis", long = "genesis", value_name = "FILE")]
+    pub genesis_file: PathBuf,
     /// Write the records of all epochs to this file, for `axolotl registry adopt`.
-    #[arg(long, value_name = "FILE")]
-    pub records: Option<PathBuf>,
+    #[arg(id = "records", long = "records", value_name = "FILE")]
+    pub epoch_records_output_file: Option<PathBuf>,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -161,8 +162,8 @@ pub fn run(args: SnapshotArgs, sources: &SettingSources) -> anyhow::Result<ExitC
                 contents,
                 epoch_records: records,
                 ..
-            } = verify(&args.genesis, &args.file)?;
-            if let Some(path) = &args.records {
+            } = verify(&args.genesis_file, &args.file)?;
+            if let Some(path) = &args.epoch_records_output_file {
                 let text = format!("{}\n", serde_json::to_string_pretty(&records)?);
                 create_exclusive(path, text.as_bytes(), 0o644)?;
             }
@@ -260,15 +261,18 @@ pub(crate) fn read_file<T>(
 
 fn export(args: &ExportArgs) -> anyhow::Result<()> {
     check_data_dir(&args.data_dir)?;
-    if args.file.is_dir() {
+    if args.snapshot_output_file.is_dir() {
         let why = "it is a directory; specify a file in it";
-        bail!(UsageError(format!("{}: {why}", args.file.display())));
+        bail!(UsageError(format!(
+            "{}: {why}",
+            args.snapshot_output_file.display()
+        )));
     }
 
     let node = StoppedNode::open(&args.data_dir, &args.password)?;
     let chain = &node.chain;
 
-    let unfinished = UnfinishedFile::beside(&args.file);
+    let unfinished = UnfinishedFile::beside(&args.snapshot_output_file);
     let file = unfinished.create()?;
 
     // The bar first shows the progress of the state, and then starts again for the older blocks.
@@ -287,16 +291,24 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
             bar.set_position(progress.state_progress.completed_share_q32);
         }
     };
-    let outcome = chain
-        .snapshots()
-        .export(&mut &file, args.blocks, &mut show_progress);
+    let outcome =
+        chain
+            .snapshots()
+            .export(&mut &file, args.should_include_blocks, &mut show_progress);
     bar.finish_and_clear();
-    let contents = outcome.with_context(|| args.file.display().to_string())?;
+    let contents = outcome.with_context(|| args.snapshot_output_file.display().to_string())?;
 
     file.sync_all().at("sync", &unfinished.0)?;
-    fs::rename(&unfinished.0, &args.file).at("rename to", &args.file)?;
-    sync_dir(parent(&args.file))?;
-    print("is written", &args.file, &contents, &args.output, &[])
+    fs::rename(&unfinished.0, &args.snapshot_output_file)
+        .at("rename to", &args.snapshot_output_file)?;
+    sync_dir(parent(&args.snapshot_output_file))?;
+    print(
+        "is written",
+        &args.snapshot_output_file,
+        &contents,
+        &args.output,
+        &[],
+    )
 }
 
 /// Opens the chain of a data directory that this program has locked.
@@ -349,7 +361,12 @@ fn import_into(
 }
 
 fn import(args: &ImportArgs) -> anyhow::Result<()> {
-    let (contents, node) = import_into(&args.data_dir, &args.genesis, &args.file, &args.password)?;
+    let (contents, node) = import_into(
+        &args.data_dir,
+        &args.genesis_file,
+        &args.file,
+        &args.password,
+    )?;
     let identity = [
         ("data_dir", args.data_dir.display().to_string()),
         ("public_key", node.public_key.to_string()),
@@ -506,7 +523,7 @@ fn print(
             "block_hash": contents.block_hash,
             "state_root": contents.state_root,
             "accounts": contents.accounts,
-            "slots": contents.slots,
+            "slots": contents.storage_slots,
             "epochs": contents.epoch_start_block_count,
             "older_blocks": contents.older_block_count,
         });
@@ -529,7 +546,10 @@ fn print(
         ("State root", contents.state_root.to_string()),
         (
             "State",
-            format!("{} accounts, {} slots", contents.accounts, contents.slots),
+            format!(
+                "{} accounts, {} slots",
+                contents.accounts, contents.storage_slots
+            ),
         ),
         ("Older blocks", blocks),
     ];

@@ -37,19 +37,20 @@ pub struct StatusArgs {
     #[command(flatten)]
     chain: ChainArgs,
     /// Gateway to check [default: the registry's GATEWAY_URL, or its GATEWAY_PORT if it runs on this machine].
-    #[arg(long, value_name = "URL")]
-    gateway: Option<String>,
+    #[arg(id = "gateway", long = "gateway", value_name = "URL")]
+    gateway_url: Option<String>,
     /// For a member or follower: ask this node of your own at its HTTP_PORT, and no registry. Repeat it for each node.
-    #[arg(long, value_name = "URL", value_delimiter = ',', conflicts_with_all = ["docker", "data_dir"])]
-    node: Vec<String>,
+    #[arg(long = "node", value_name = "URL", value_delimiter = ',', conflicts_with_all = ["docker", "data_dir"])]
+    #[arg(id = "node")]
+    own_node_urls: Vec<String>,
     /// Exit with 1 if a critical condition holds, the gateway is not ready, a node or spare is missing, or a maintenance has expired.
     /// Nodes of a zone under maintenance may be absent.
-    #[arg(long)]
-    check: bool,
+    #[arg(id = "check", long = "check")]
+    should_fail_if_unhealthy: bool,
     /// With --check: also exit with 1 if the chain is not ready for the next failure, as when a seat, an etcd member or a backup is
     /// missing. docs/codes.md lists the conditions.
-    #[arg(long, requires = "check")]
-    strict: bool,
+    #[arg(id = "strict", long = "strict", requires = "check")]
+    should_require_failure_readiness: bool,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -65,12 +66,12 @@ pub struct StatusArgs {
 impl StatusArgs {
     /// Returns how strict the check is, or `None` without `--check`.
     fn strictness(&self) -> Option<StatusCheckStrictness> {
-        let strictness = if self.strict {
+        let strictness = if self.should_require_failure_readiness {
             StatusCheckStrictness::Strict
         } else {
             StatusCheckStrictness::Check
         };
-        self.check.then_some(strictness)
+        self.should_fail_if_unhealthy.then_some(strictness)
     }
 }
 
@@ -80,10 +81,10 @@ impl StatusArgs {
 /// # Errors
 /// When the registry cannot be asked; the message says what to do.
 pub async fn run(args: StatusArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
-    if let Some(url) = &args.gateway {
+    if let Some(url) = &args.gateway_url {
         options::check_url("--gateway", url)?;
     }
-    for url in &args.node {
+    for url in &args.own_node_urls {
         options::check_url("--node", url)?;
     }
 
@@ -109,7 +110,7 @@ pub async fn run(args: StatusArgs, sources: &SettingSources) -> anyhow::Result<E
     report_missing_supervisor(&mut document)?;
 
     let trust = rpc_trust(&target, sources);
-    let gateway = match &args.gateway {
+    let gateway = match &args.gateway_url {
         Some(url) => Some(GatewayStatus::at(url, trust, args.timeout).await?),
         None => GatewayStatus::of(&registry, sources.is_in_compose, trust, args.timeout).await?,
     };
@@ -125,7 +126,7 @@ pub async fn run(args: StatusArgs, sources: &SettingSources) -> anyhow::Result<E
     if args.output.json {
         if let Some(fields) = document.as_object_mut() {
             fields.insert("gateway".to_owned(), serde_json::to_value(&gateway)?);
-            if args.check {
+            if args.should_fail_if_unhealthy {
                 fields.insert("failed_checks".to_owned(), serde_json::to_value(&faults)?);
             }
         }
@@ -274,18 +275,18 @@ fn push_counts(text: &mut String, status: &StatusResponse, colours: bool) {
         "{} of {} nodes healthy; target {} (from {} to {})",
         status.healthy_nodes,
         status.total_nodes + failed_count,
-        status.target_nodes,
-        status.min_nodes,
-        status.max_nodes
+        status.target_validators,
+        status.min_validators,
+        status.max_validators
     );
     push_line(text, &line);
 
     if let Some(margin) = QuorumMargin::of(status)
-        && margin.validators < status.target_nodes
+        && margin.validator_count < status.target_validators
     {
         let line = format!(
             "{} of {} seats filled",
-            margin.validators, status.target_nodes
+            margin.validator_count, status.target_validators
         );
         push_line(text, &Colour::Yellow.paint(&line, colours));
     }
@@ -300,7 +301,7 @@ fn push_counts(text: &mut String, status: &StatusResponse, colours: bool) {
     }
 
     let replicas = &status.registry_replicas;
-    if let Some(active) = replicas.iter().find(|replica| replica.active) {
+    if let Some(active) = replicas.iter().find(|replica| replica.is_active) {
         let url = &active.url;
         let standbys = replicas.len() - 1;
         push_line(
@@ -313,7 +314,7 @@ fn push_counts(text: &mut String, status: &StatusResponse, colours: bool) {
     if observers.healthy_count > 0 || observers.desired_count > 0 {
         let healthy = observers.healthy_count;
         let target = observers.desired_count;
-        let reads = observers.reads_per_second;
+        let reads = observers.all_nodes_reads_per_second;
         let line = format!("{healthy} of {target} observers run; {reads} reads/s in all");
         push_line(text, &line);
     }
@@ -327,7 +328,7 @@ fn push_availability(
     colours: bool,
 ) {
     if status.chain_id.is_some() {
-        let (colour, verdict) = if status.consensus_possible {
+        let (colour, verdict) = if status.is_consensus_possible {
             (Colour::Green, "blocks can be finalised".to_owned())
         } else {
             (Colour::Red, explain_missing_quorum(status))
@@ -371,7 +372,7 @@ fn push_ownership(text: &mut String, status: &StatusResponse) {
 
         let line = format!(
             "Owner {}: {} of {} seats; spares ready: {}; nodes: {nodes}",
-            owner.name, owner.seat_count, status.target_nodes, owner.spare_count
+            owner.name, owner.seat_count, status.target_validators, owner.spare_count
         );
         push_line(text, &line);
     }
@@ -397,12 +398,12 @@ fn push_operations(text: &mut String, status: &StatusResponse, colours: bool) {
         }
     }
 
-    if let Some(reservation) = &status.maintenance {
+    if let Some(reservation) = &status.zone_maintenance {
         let summary = Colour::Yellow.paint(&maintenance::describe(reservation), colours);
         push_line(text, &format!("Maintenance: {summary}"));
     }
 
-    if let Some(upgrade) = &status.upgrade
+    if let Some(upgrade) = &status.latest_upgrade
         && upgrade.phase.is_shown_in_status()
     {
         push_line(text, &format!("Upgrade {upgrade}"));
@@ -411,10 +412,10 @@ fn push_operations(text: &mut String, status: &StatusResponse, colours: bool) {
 
 /// Appends the last backup, and the progress of the continuous backup.
 fn push_backups(text: &mut String, status: &StatusResponse, now: SystemTime) {
-    if let Some(backup) = &status.backup {
-        let age = format_age(&backup.time, now);
+    if let Some(backup) = &status.newest_verified_backup {
+        let age = format_age(&backup.started_at, now);
         let summary = &backup.summary;
-        let kind = if summary.state_only {
+        let kind = if summary.is_state_only {
             "state only, "
         } else {
             ""
@@ -449,9 +450,9 @@ fn push_backups(text: &mut String, status: &StatusResponse, now: SystemTime) {
         .nodes
         .values()
         .filter(|node| node.is_healthy)
-        .map(|node| node.oldest_block)
+        .map(|node| node.oldest_held_block)
         .min();
-    if let Some((archived, held)) = archive.oldest_block.zip(oldest_on_nodes)
+    if let Some((archived, held)) = archive.oldest_restorable_height.zip(oldest_on_nodes)
         && archived > held.max(status.genesis_height.first_block())
     {
         let line =
@@ -468,7 +469,7 @@ fn push_scheduled_changes(text: &mut String, status: &StatusResponse) {
 
     if let Some(params) = &status.params {
         if let Some(next) = &params.scheduled_params {
-            let values = next.params.changes_from(&params.in_force);
+            let values = next.params.changes_from(&params.params_in_force);
             let line = format!(
                 "Parameters from height {}: {values}",
                 next.activation_height
@@ -620,7 +621,7 @@ fn resource_table(status: &StatusResponse, colours: bool) -> String {
     ];
 
     let row = |node: &&NodeStatus| {
-        let usage = node.resources;
+        let usage = node.resource_usage;
         let finality = usage.and_then(|usage| usage.finality_latency);
         let reads = usage.and_then(|usage| usage.read_load);
 
@@ -693,7 +694,7 @@ fn node_row(node: &NodeStatus, now: SystemTime) -> [Cell; 9] {
     } else {
         node.height.to_string()
     };
-    let pool_size = match node.tx_pool_queued {
+    let pool_size = match node.nonce_gapped_tx_count {
         0 => node.tx_pool_size.to_string(),
         queued => format!(
             "{} (+{queued} queued)",
@@ -708,7 +709,7 @@ fn node_row(node: &NodeStatus, now: SystemTime) -> [Cell; 9] {
         plain(height),
         plain(node.peer_count.to_string()),
         plain(pool_size),
-        plain(format_age(&node.last_seen, now)),
+        plain(format_age(&node.last_heartbeat_at, now)),
         plain(rpc_url_of(node).to_owned()),
         (runs_as, Colour::Faint),
     ]
@@ -832,7 +833,7 @@ node10  healthy  validator  128     3      0     2 min ago  http://127.0.0.1:854
             "disk_total_bytes": 64_000_000_000_u64, "finality": {"p50_ms": 41, "p99_ms": 230},
             "reads": {"per_second": 50, "p50_ms": 2, "p99_ms": 8}});
         busy.disk_full_in_s = Some(12 * 86_400 + 5);
-        busy.resources = serde_json::from_value(found).unwrap();
+        busy.resource_usage = serde_json::from_value(found).unwrap();
         let expected = "\
 NODE    CPU    MEMORY  DISK FREE  OF     FULL IN  FINALITY P50  P99     READS/S  READ P99
 node2   130 %  210 MB  8 GB       64 GB  12 days  41 ms         230 ms  50       8 ms
@@ -879,7 +880,7 @@ node10  -      -       -          -      -        -             -       -       
         assert!(text.contains("\nnode3   not voting  validator"), "{text}");
         let line = "\nnode3: not voting: no vote of it reached node2 for 9 s\n";
         assert!(text.contains(line), "{text}");
-        status.consensus_possible = false;
+        status.is_consensus_possible = false;
         let text = render(&status, None, now(), false);
         assert!(text.contains("2 of 3 validators healthy"), "{text}");
     }
@@ -904,12 +905,12 @@ node10  -      -       -          -      -        -             -       -       
     #[test]
     fn spares_are_shown_and_do_not_count_towards_the_target() {
         let mut status = status();
-        status.target_nodes = 2;
+        status.target_validators = 2;
         status.nodes.get_mut(&NodeId::numbered(10)).unwrap().role = Role::Standby;
         assert!(conditions::has_target_nodes(&status, |_| false));
         (status.spares.ready_count, status.spares.desired_count) = (1, 2);
         assert!(!conditions::has_target_nodes(&status, |_| false));
-        status.target_nodes = 1;
+        status.target_validators = 1;
         assert!(conditions::has_target_nodes(&status, |_| false));
         let text = render(&status, None, now(), false);
         assert!(text.contains("\n1 of 2 spares ready\n"), "{text}");
@@ -919,7 +920,7 @@ node10  -      -       -          -      -        -             -       -       
     fn the_status_check_tolerates_unhealthy_nodes_only_if_they_are_under_maintenance() {
         let mut status = status();
         (
-            status.target_nodes,
+            status.target_validators,
             status.spares.desired_count,
             status.healthy_nodes,
         ) = (1, 1, 0);
@@ -935,8 +936,8 @@ node10  -      -       -          -      -        -             -       -       
             ("expired", json!([]), true, [3, 3]),
         ] {
             let shown = json!({"zone": "a", "phase": phase, "until": "2026-01-01T01:00:00Z", "nodes": nodes});
-            status.maintenance = serde_json::from_value(shown).unwrap();
-            status.consensus_possible = has_quorum;
+            status.zone_maintenance = serde_json::from_value(shown).unwrap();
+            status.is_consensus_possible = has_quorum;
             let found = [StatusCheckStrictness::Check, StatusCheckStrictness::Strict]
                 .map(|check| readiness::faults(&status, None, check).len());
             assert_eq!(found, faults, "{phase} {nodes}");
@@ -953,7 +954,7 @@ node10  -      -       -          -      -        -             -       -       
             "backup_overdue",
         ] {
             let mut status = status();
-            (status.target_nodes, status.warnings) = (2, vec![Notice::new(code, "text")]);
+            (status.target_validators, status.warnings) = (2, vec![Notice::new(code, "text")]);
             assert_eq!(
                 readiness::faults(&status, None, StatusCheckStrictness::Check),
                 []

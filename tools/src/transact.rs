@@ -44,8 +44,9 @@ const UNREACHABLE_NODE_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Args, Clone, Debug)]
 pub struct TransactArgs {
     /// Send from development account N, 0 to 9; only on a chain that funds them.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..10))]
-    pub dev: Option<u8>,
+    #[arg(long = "dev", value_name = "N", value_parser = clap::value_parser!(u8).range(0..10))]
+    #[arg(id = "dev")]
+    pub dev_account_index: Option<u8>,
     /// Gas limit; by default what the node estimates.
     #[arg(long, value_name = "GAS", value_parser = user_file::value::number)]
     gas: Option<u64>,
@@ -56,8 +57,9 @@ pub struct TransactArgs {
     #[arg(long)]
     no_wait: bool,
     /// Timeout for the receipt.
-    #[arg(long, default_value = "60s", value_parser = options::parse_duration, value_name = "TIME")]
-    timeout: Duration,
+    #[arg(long = "timeout", default_value = "60s", value_parser = options::parse_duration, value_name = "TIME")]
+    #[arg(id = "timeout")]
+    receipt_timeout: Duration,
     #[command(flatten)]
     pub(super) rpc: RpcArgs,
     #[command(flatten)]
@@ -104,7 +106,7 @@ pub(super) struct TransactionIntent<'a> {
 
 impl TransactArgs {
     pub(super) fn open_wallet(&self) -> anyhow::Result<Wallet> {
-        Wallet::new(self.wallet.wallet.as_deref())
+        Wallet::new(self.wallet.wallet_dir.as_deref())
     }
 }
 
@@ -164,12 +166,12 @@ pub(super) async fn transact(
         return Ok(ExitCode::SUCCESS);
     }
 
-    let Some(receipt) = await_receipt(&node, signed.hash, args.timeout).await? else {
+    let Some(receipt) = await_receipt(&node, signed.hash, args.receipt_timeout).await? else {
         facts.push(("Status", "accepted, no receipt yet".to_owned()));
         show(&args.output, &facts, &document)?;
         bail!(
             "no receipt after {}: is the chain making blocks (`axolotl status`)? {}",
-            humantime::format_duration(args.timeout),
+            humantime::format_duration(args.receipt_timeout),
             describe_accepted(&node.redacted_url(), signed.hash, nonce)
         );
     };

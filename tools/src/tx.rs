@@ -29,8 +29,8 @@ pub struct TxArgs {
     /// Hash of the transaction.
     pub hash: String,
     /// Save a proof of the receipt, which `axolotl verify` checks offline.
-    #[arg(long, value_name = "FILE")]
-    proof: Option<PathBuf>,
+    #[arg(id = "proof", long = "proof", value_name = "FILE")]
+    receipt_proof_output_file: Option<PathBuf>,
     /// Link the proof to this block, which its verifier trusts.
     #[arg(long, value_name = "HEIGHT:HASH", requires = "proof")]
     trusted_block: Option<TrustedBlock>,
@@ -71,7 +71,7 @@ pub async fn run(args: TxArgs, sources: &SettingSources) -> anyhow::Result<ExitC
         );
     };
 
-    if let Some(path) = &args.proof {
+    if let Some(path) = &args.receipt_proof_output_file {
         if receipt.is_none() {
             bail!("{hash} is still pending, so it has no proof yet; try again once it is final");
         }

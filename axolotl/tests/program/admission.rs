@@ -43,14 +43,14 @@ impl Stranger {
         let status = Arc::new(move |_: &PublicKey| PeerStatus {
             chain,
             height: Height(0),
-            oldest_height: Height(1),
+            oldest_held_height: Height(1),
             head_hash: Hash([0; 32]),
             epoch: Epoch(0),
             sealed_epoch: None,
-            is_unfit: false,
-            version: "stranger".to_owned(),
+            is_unfit_to_vote: false,
+            software_version: "stranger".to_owned(),
             receiver_highest_vote: None,
-            receiver_seal: None,
+            receiver_sealed_note: None,
         });
         let (network, mut events, _task) = Network::start(config, status, &mut metrics).await?;
         let events = tokio::spawn(async move { while events.recv().await.is_some() {} });

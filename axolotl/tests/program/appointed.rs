@@ -36,14 +36,14 @@ async fn a_node_ignores_a_stolen_authority_key_once_the_chain_has_a_record_signe
     appointment.approvals = holders[1..].iter().map(approve).collect();
     let appointment = Some(Box::new(appointment));
     solo.carry(|chain, record| SignedRecord {
-        appointment: appointment.clone(),
+        authority_appointment: appointment.clone(),
         ..record.sign(chain, &successor)
     })?;
 
     // No directive of the successor has reached this node before that of the thief.
     let me = solo.public_key();
     let probe = |by, number, appointment| SignedDirective {
-        appointment,
+        signer_appointment: appointment,
         ..SignedDirective::new(by, DEV_CHAIN_ID, me, number, Directive::Probe)
     };
     let mind = Mind {
@@ -137,7 +137,7 @@ async fn a_validator_keeps_producing_blocks_when_a_hostile_registry_forges_proof
         signatures: vec![(solo.public_key(), hostile.sign(b"a precommit"))],
     };
     let proofs = FrontierProofs {
-        certificates: vec![forged(0), forged(1)],
+        highest_certificates: vec![forged(0), forged(1)],
         epoch_ending_records: Vec::new(),
     };
     let registry = Registry::start(

@@ -193,13 +193,13 @@ impl Solo {
         let chain = self.open()?;
         let (spec, head) = (chain.spec(), chain.tip());
         let record = EpochRecord {
-            number: Epoch(head.validators.epoch().0 + 1),
+            number: Epoch(head.next_block_validators.epoch().0 + 1),
             kind: RecordKind::Planned,
-            predecessor_hash: head.validators.record_hash(),
-            members: head.validators.members().to_vec(),
-            base_height: head.height(),
+            predecessor_hash: head.next_block_validators.record_hash(),
+            members: head.next_block_validators.members().to_vec(),
+            starts_after_height: head.height(),
             expiry_height: None,
-            handover: None,
+            lost_epoch_handover: None,
             ownership: None,
         };
         let attributes = BlockAttributes {
@@ -229,7 +229,7 @@ impl Solo {
     /// Appends a block that was built on the tip, with the validator's vote.
     fn decide(&self, chain: &Chain, built: ExecutedBlock) -> anyhow::Result<()> {
         let (height, hash) = (Height(built.block.header.number), Hash(built.hash.0));
-        let epoch = chain.tip().validators.epoch();
+        let epoch = chain.tip().next_block_validators.epoch();
         let bytes = vote_sign_bytes(
             &chain.spec().chain,
             epoch,

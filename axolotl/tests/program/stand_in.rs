@@ -187,8 +187,12 @@ async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes
     if let Some(authority) = &mind.other_process {
         let key = &signature.key;
         let proof = SignedStopOrNoVoteOrder {
-            signature: authority.sign(&refusal_sign_bytes(DEV_CHAIN_ID, key, &request.process_id)),
-            appointment: None,
+            signature: authority.sign(&refusal_sign_bytes(
+                DEV_CHAIN_ID,
+                key,
+                &request.random_run_id,
+            )),
+            signer_appointment: None,
         };
         let body = Problem {
             type_uri: problem::OTHER_PROCESS.to_owned(),
@@ -227,9 +231,9 @@ async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes
                 signature: holder.sign(&hold_sign_bytes(
                     DEV_CHAIN_ID,
                     &signature.key,
-                    &request.process_id,
+                    &request.random_run_id,
                 )),
-                appointment: None,
+                signer_appointment: None,
             })
         }),
         highest_certificate: None,
@@ -242,7 +246,7 @@ async fn register(State(mind): Shared, uri: Uri, headers: HeaderMap, body: Bytes
         message: "welcome".to_owned(),
         authority_key: KeyPair::from_seed(&[9; 32]).public(),
         heartbeat_interval_ms: 100,
-        epoch: Epoch(0),
+        registry_epoch: Epoch(0),
     })
     .into_response()
 }
@@ -282,8 +286,8 @@ async fn discover(State(mind): Shared) -> Response {
     let entry = |(key, address): &(PublicKey, String)| DiscoveredNode {
         id: NodeId::numbered(9),
         peer_id: key.peer_id(),
-        address: String::new(),
-        port: 0,
+        p2p_host: String::new(),
+        p2p_port: 0,
         multiaddrs: vec![address.clone()],
         role: Role::Learner,
         is_leader: false,

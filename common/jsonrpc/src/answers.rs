@@ -52,7 +52,7 @@ pub struct AnswerBudget {
     max_bytes: usize,
     /// The server's connections. A stalled one is closed when the budget runs out.
     connections: Arc<ConnectionTable>,
-    warning_throttle: Mutex<LogThrottle>,
+    warning_log_throttle: Mutex<LogThrottle>,
 }
 
 impl AnswerBudget {
@@ -62,7 +62,7 @@ impl AnswerBudget {
             byte_permits: Arc::new(Semaphore::new(max_bytes)),
             max_bytes,
             connections,
-            warning_throttle: Mutex::default(),
+            warning_log_throttle: Mutex::default(),
         })
     }
 
@@ -84,7 +84,7 @@ impl AnswerBudget {
         }
 
         let has_closed_connection = self.connections.close_stalled(MIN_STALL_BEFORE_CLOSE);
-        let mut throttle = self.warning_throttle.lock();
+        let mut throttle = self.warning_log_throttle.lock();
         throttle.log(|| {
             let max_bytes = self.max_bytes;
             tracing::warn!(

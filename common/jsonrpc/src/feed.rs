@@ -42,7 +42,7 @@ struct CachedNotifications {
 #[derive(Debug, Default)]
 struct NotificationCache {
     /// The head of the chain to which the entries belong.
-    head: HeadMark,
+    cached_for_head: HeadMark,
     entries: BTreeMap<CacheKey, CachedNotifications>,
     total_bytes: usize,
 }
@@ -92,7 +92,7 @@ impl NotificationFeed {
         let encode = || encode(source, subscription, budget);
 
         // A subscription that resumes within a block skips some logs, so it cannot use the cache.
-        let is_shared = subscription.after_log_index.is_none();
+        let is_shared = subscription.last_delivered_log_index.is_none();
         let frames = if is_shared {
             self.cell(source, key)
                 .get_or_try_init(encode)
@@ -123,10 +123,10 @@ impl NotificationFeed {
         // Clear the cache unless the head extends the cached chain. After a recovery with data
         // loss, the new epoch has other blocks at the same heights.
         let head = source.head();
-        if !head.extends(&cache.head) {
+        if !head.extends(&cache.cached_for_head) {
             *cache = NotificationCache::default();
         }
-        cache.head = head;
+        cache.cached_for_head = head;
 
         Arc::clone(&cache.entries.entry(key).or_default().frames)
     }
@@ -147,7 +147,7 @@ async fn encode(
                 .notify_logs(
                     Arc::clone(query),
                     height,
-                    subscription.after_log_index,
+                    subscription.last_delivered_log_index,
                     notifier,
                 )
                 .await?

@@ -71,7 +71,7 @@ pub(crate) struct Subscription {
     /// The next block to report.
     pub(crate) next_height: u64,
     /// Index of the last log in the block `next_height` that the client already has.
-    pub(crate) after_log_index: Option<u64>,
+    pub(crate) last_delivered_log_index: Option<u64>,
     /// Charges the subscription to the memory budget for as long as it exists.
     _memory_reservation: AnswerBudgetReservation,
 }
@@ -81,29 +81,29 @@ pub(crate) struct Subscription {
 #[derive(Clone, Default)]
 pub struct Subscriber {
     /// The ids of the connection's subscriptions, shared by the handles of all its messages.
-    active_ids: Arc<Mutex<BTreeSet<u128>>>,
+    active_subscription_ids: Arc<Mutex<BTreeSet<u128>>>,
     /// The subscriptions that this message opened. They begin when its answer has been sent.
-    newly_opened: Arc<Mutex<Vec<Subscription>>>,
+    newly_opened_subscriptions: Arc<Mutex<Vec<Subscription>>>,
 }
 
 impl Subscriber {
     /// Returns a handle for the next message of the same connection.
     pub(crate) fn next_message(&self) -> Self {
         Self {
-            active_ids: Arc::clone(&self.active_ids),
-            newly_opened: Arc::default(),
+            active_subscription_ids: Arc::clone(&self.active_subscription_ids),
+            newly_opened_subscriptions: Arc::default(),
         }
     }
 
     /// Returns whether the connection still has the subscription with this id.
     pub(crate) fn has(&self, id: u128) -> bool {
-        self.active_ids.lock().contains(&id)
+        self.active_subscription_ids.lock().contains(&id)
     }
 
     /// Allocates an id, which is derived from the topic. If the connection already has that id, it
     /// is hashed again until it is unique.
     fn add(&self, salt: &[u8], topic: &SubscriptionTopic) -> Result<u128, RpcError> {
-        let mut ids = self.active_ids.lock();
+        let mut ids = self.active_subscription_ids.lock();
         if ids.len() >= MAX_SUBSCRIPTIONS {
             return Err(RpcError::limit(format!(
                 "limit exceeded: a connection can have {MAX_SUBSCRIPTIONS} subscriptions; end some, or open another connection"
@@ -122,7 +122,7 @@ impl Subscriber {
 
     /// Takes the subscriptions that the message opened.
     pub(crate) fn take_opened(&self) -> Vec<Subscription> {
-        std::mem::take(&mut self.newly_opened.lock())
+        std::mem::take(&mut self.newly_opened_subscriptions.lock())
     }
 }
 
@@ -221,13 +221,16 @@ impl SubscriptionFactory {
 
         let (next_height, after_log_index) = self.start_position(source, &topic, after).await?;
         let id = subscriber.add(&self.id_salt, &topic)?;
-        subscriber.newly_opened.lock().push(Subscription {
-            id,
-            topic,
-            next_height,
-            after_log_index,
-            _memory_reservation: memory,
-        });
+        subscriber
+            .newly_opened_subscriptions
+            .lock()
+            .push(Subscription {
+                id,
+                topic,
+                next_height,
+                last_delivered_log_index: after_log_index,
+                _memory_reservation: memory,
+            });
         source.encode(&U128::from(id))
     }
 
@@ -285,7 +288,7 @@ pub fn unsubscribe<S: BlockSource>(
 
     // `Price` parses any 128-bit quantity, which is also the form of an id.
     let Price(id) = params.required(0)?;
-    if !subscriber.active_ids.lock().remove(&id) {
+    if !subscriber.active_subscription_ids.lock().remove(&id) {
         return Err(RpcError::server("subscription not found".into()).into());
     }
     source.encode(&true)

@@ -79,11 +79,11 @@ pub struct SocketConfig {
     /// The server's name in close frames.
     pub server_name: &'static str,
     /// Memory for incoming messages.
-    pub body_budget: BodyBudget,
+    pub incoming_message_budget: BodyBudget,
     /// Largest incoming message.
-    pub max_body_bytes: usize,
+    pub max_incoming_message_bytes: usize,
     /// Time for a message to arrive.
-    pub body_timeout: Duration,
+    pub incoming_message_timeout: Duration,
     /// Memory for notifications.
     pub notification_budget: Arc<AnswerBudget>,
     /// Blocks that a subscription may lag before its connection is closed.
@@ -181,9 +181,9 @@ impl<B: Backend> WebSocketSession<'_, B> {
                 .expect("the semaphore is never closed");
             let received = reader
                 .next(
-                    &config.body_budget,
-                    config.max_body_bytes,
-                    config.body_timeout,
+                    &config.incoming_message_budget,
+                    config.max_incoming_message_bytes,
+                    config.incoming_message_timeout,
                 )
                 .await;
             self.has_input_since_ping.store(true, Ordering::Relaxed);

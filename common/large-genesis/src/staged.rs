@@ -38,11 +38,13 @@ const MAX_RECORD_BYTES: u64 = 2 << 20;
 #[derive(Serialize, Deserialize)]
 pub struct StagedAccounts {
     /// The length and hash state of the text up to the end of the accounts.
-    pub text: HashedPrefix,
+    #[serde(rename = "text")]
+    pub hash_state_through_accounts: HashedPrefix,
     /// Root of the state of block 0.
     pub state_root: Hash,
     /// Totals over the accounts.
-    pub funds: Funds,
+    #[serde(rename = "funds")]
+    pub balance_totals: Funds,
 }
 
 /// Writes [`GENESIS_FILE`] and [`SUMMARY_FILE`] if the genesis was formed from the staged accounts.
@@ -60,20 +62,31 @@ pub fn complete(directory: &Path, genesis: &GenesisDocument) -> Result<(), FileE
     if let Some(staged) = staged
         && text_path.exists()
         && let Some(suffix) = text_after_accounts(genesis.value())
-        && staged.text.hash_with(suffix.as_bytes()) == Some(genesis.hash())
+        && staged
+            .hash_state_through_accounts
+            .hash_with(suffix.as_bytes())
+            == Some(genesis.hash())
     {
         // Write at a fixed offset, so that a repetition after a crash does not append twice.
         let file = File::options()
             .write(true)
             .open(&text_path)
             .at("open", &text_path)?;
-        file.write_all_at(suffix.as_bytes(), staged.text.length())
-            .and_then(|()| file.sync_all())
-            .at("write", &text_path)?;
+        file.write_all_at(
+            suffix.as_bytes(),
+            staged.hash_state_through_accounts.length(),
+        )
+        .and_then(|()| file.sync_all())
+        .at("write", &text_path)?;
 
         let state_root = B256::from(staged.state_root.0);
-        let summary = GenesisSummary::new(genesis, state_root, staged.funds, staged.text)
-            .expect("its accounts come first");
+        let summary = GenesisSummary::new(
+            genesis,
+            state_root,
+            staged.balance_totals,
+            staged.hash_state_through_accounts,
+        )
+        .expect("its accounts come first");
         let summary_json = serde_json::to_vec(&summary).expect("its fields have text for names");
         write_atomic(&directory.join(SUMMARY_FILE), &summary_json)?;
 

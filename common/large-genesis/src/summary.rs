@@ -19,9 +19,11 @@ use serde_json::Value;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Funds {
     /// Number of accounts with a balance.
-    pub accounts: usize,
+    #[serde(rename = "accounts")]
+    pub funded_account_count: usize,
     /// Sum of all balances, wei.
-    pub wei: U256,
+    #[serde(rename = "wei")]
+    pub total_balance_wei: U256,
     /// Whether one of the accounts is a development account, whose key everybody knows.
     pub has_dev_accounts: bool,
 }
@@ -30,15 +32,19 @@ pub struct Funds {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GenesisSummary {
     /// The document without `alloc`.
-    document: Value,
+    #[serde(rename = "document")]
+    document_without_alloc: Value,
     /// Hash of the whole document.
-    hash: Hash,
+    #[serde(rename = "hash")]
+    full_document_hash: Hash,
     /// Root of the state of block 0.
     state_root: Hash,
     /// Totals over the accounts, used only in messages.
-    funds: Funds,
+    #[serde(rename = "funds")]
+    balance_totals: Funds,
     /// The length and hash state of the document's text up to the end of the accounts.
-    accounts: HashedPrefix,
+    #[serde(rename = "accounts")]
+    hash_state_through_accounts: HashedPrefix,
 }
 
 /// Why a summary is invalid.
@@ -63,11 +69,11 @@ impl GenesisSummary {
     ) -> Option<Self> {
         text_after_accounts(document.value())?;
         Some(Self {
-            document: document.value().clone(),
-            hash: document.hash(),
+            document_without_alloc: document.value().clone(),
+            full_document_hash: document.hash(),
             state_root: Hash(state_root.0),
-            funds,
-            accounts,
+            balance_totals: funds,
+            hash_state_through_accounts: accounts,
         })
     }
 
@@ -87,7 +93,7 @@ impl GenesisSummary {
 
     /// Returns the hash of the whole document.
     pub fn hash(&self) -> Hash {
-        self.hash
+        self.full_document_hash
     }
 
     /// Returns the state root of block 0.
@@ -97,12 +103,12 @@ impl GenesisSummary {
 
     /// Returns the totals over the accounts.
     pub fn funds(&self) -> Funds {
-        self.funds
+        self.balance_totals
     }
 
     /// Returns the length and hash state of the text up to the end of the accounts.
     pub fn accounts(&self) -> &HashedPrefix {
-        &self.accounts
+        &self.hash_state_through_accounts
     }
 
     /// Verifies the summary, and returns the document without its accounts.
@@ -110,13 +116,18 @@ impl GenesisSummary {
     /// # Errors
     /// When the fields do not match the hash, or do not form a valid genesis.
     pub fn check(&self) -> Result<GenesisDocument, GenesisSummaryFault> {
-        let computed_hash = text_after_accounts(&self.document)
-            .and_then(|suffix| self.accounts.hash_with(suffix.as_bytes()));
-        if computed_hash != Some(self.hash) {
-            return Err(GenesisSummaryFault::OtherFields(self.hash));
+        let computed_hash = text_after_accounts(&self.document_without_alloc).and_then(|suffix| {
+            self.hash_state_through_accounts
+                .hash_with(suffix.as_bytes())
+        });
+        if computed_hash != Some(self.full_document_hash) {
+            return Err(GenesisSummaryFault::OtherFields(self.full_document_hash));
         }
 
-        let document = self.document.clone();
-        Ok(GenesisDocument::without_alloc(document, self.hash)?)
+        let document = self.document_without_alloc.clone();
+        Ok(GenesisDocument::without_alloc(
+            document,
+            self.full_document_hash,
+        )?)
     }
 }

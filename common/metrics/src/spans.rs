@@ -106,9 +106,9 @@ pub struct TraceSpan {
 #[derive(Clone, Copy, Debug)]
 pub struct BlockTimes {
     /// When the node started to build or to execute the block.
-    pub started_at: Instant,
+    pub build_or_execution_started_at: Instant,
     /// When the execution of the block ended.
-    pub executed_at: Instant,
+    pub execution_ended_at: Instant,
     /// Whether this node built the block.
     pub is_built_locally: bool,
 }
@@ -225,8 +225,8 @@ impl SpanCollector {
         };
 
         let now = Instant::now();
-        let included_at = times.map_or(began, |times| times.started_at);
-        let executed_at = times.map_or(began, |times| times.executed_at);
+        let included_at = times.map_or(began, |times| times.build_or_execution_started_at);
+        let executed_at = times.map_or(began, |times| times.execution_ended_at);
 
         for transaction in transactions {
             if !inner.is_sampled(&transaction) {

@@ -80,7 +80,8 @@ pub struct CopiedBlock {
 
 #[derive(Serialize)]
 struct BlockJsonLine<'a> {
-    rule: HashRule,
+    #[serde(rename = "rule")]
+    hash_rule: HashRule,
     header: &'a Map<String, Value>,
     transactions: &'a [Value],
     receipts: &'a [Value],
@@ -89,7 +90,8 @@ struct BlockJsonLine<'a> {
 /// The fields of a line that precede the transactions and receipts.
 #[derive(Deserialize)]
 struct LineStart<Header> {
-    rule: HashRule,
+    #[serde(rename = "rule")]
+    hash_rule: HashRule,
     header: Header,
 }
 
@@ -109,7 +111,7 @@ impl ChunkBuilder {
         }
 
         let line = BlockJsonLine {
-            rule: block.hash_rule,
+            hash_rule: block.hash_rule,
             header: &block.header,
             transactions: &block.transactions,
             receipts: &block.receipts,
@@ -164,7 +166,10 @@ impl DecompressedChunk {
     fn hashed_lines(&self) -> impl Iterator<Item = Option<HashedBlockLine<'_>>> {
         let mut previous_hash = None;
         self.block_json_lines.lines().map(move |line| {
-            let LineStart::<HeaderFields> { rule, mut header } = serde_json::from_str(line).ok()?;
+            let LineStart::<HeaderFields> {
+                hash_rule: rule,
+                mut header,
+            } = serde_json::from_str(line).ok()?;
             header.parent_hash = previous_hash.take().or(header.parent_hash);
 
             let hash = header.hash(rule)?;

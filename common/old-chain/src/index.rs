@@ -53,7 +53,7 @@ fn key_of(hash: &B256) -> [u8; KEY_BYTES] {
 
 impl IndexInfo {
     fn bucket_count(&self) -> u32 {
-        self.entries / MEAN_ENTRIES_PER_BUCKET + 1
+        self.entry_count / MEAN_ENTRIES_PER_BUCKET + 1
     }
 
     fn bucket_of(&self, key: [u8; KEY_BYTES]) -> u32 {
@@ -62,7 +62,7 @@ impl IndexInfo {
     }
 
     fn directory_offset(&self) -> u64 {
-        u64::from(self.entries) * ENTRY_BYTES as u64
+        u64::from(self.entry_count) * ENTRY_BYTES as u64
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -73,7 +73,10 @@ impl IndexInfo {
     /// of zeros would otherwise look like a valid empty bucket.
     fn checksum(&self, bucket: u32, first_entry: u32, entries: &[u8]) -> u32 {
         let location = encode_numbers([bucket, first_entry]);
-        crc32c_append(crc32c_append(self.span.checksum_seed(), &location), entries)
+        crc32c_append(
+            crc32c_append(self.block_span.checksum_seed(), &location),
+            entries,
+        )
     }
 }
 
@@ -85,8 +88,8 @@ pub(crate) fn write(
 ) -> Result<IndexInfo, ChainCopyError> {
     entries.sort_unstable();
     let info = IndexInfo {
-        span,
-        entries: entries.len() as u32,
+        block_span: span,
+        entry_count: entries.len() as u32,
     };
 
     let mut writer = IndexWriter::create(directory, info)?;
@@ -103,11 +106,11 @@ pub(crate) fn merge(
     newer: &IndexInfo,
 ) -> Result<IndexInfo, ChainCopyError> {
     let info = IndexInfo {
-        span: Span {
-            first: older.span.first,
-            ..newer.span
+        block_span: Span {
+            first_height: older.block_span.first_height,
+            ..newer.block_span
         },
-        entries: older.entries + newer.entries,
+        entry_count: older.entry_count + newer.entry_count,
     };
     let mut writer = IndexWriter::create(directory, info)?;
 
@@ -133,7 +136,7 @@ struct IndexWriter {
     /// The number of the bucket that is being filled.
     current_bucket: u32,
     /// The encoded entries of the current bucket.
-    pending_entries: Vec<u8>,
+    current_bucket_encoded_entries: Vec<u8>,
 }
 
 impl IndexWriter {
@@ -143,7 +146,7 @@ impl IndexWriter {
             info,
             bucket_directory: Vec::new(),
             current_bucket: 0,
-            pending_entries: Vec::new(),
+            current_bucket_encoded_entries: Vec::new(),
         })
     }
 
@@ -152,9 +155,11 @@ impl IndexWriter {
 
         // The offset fits in a `u32`: each block has an entry, so the offset is less than the
         // number of entries.
-        let height_offset = (entry.height - self.info.span.first) as u32;
-        self.pending_entries.extend(entry.hash_prefix);
-        self.pending_entries.extend(height_offset.to_le_bytes());
+        let height_offset = (entry.height - self.info.block_span.first_height) as u32;
+        self.current_bucket_encoded_entries
+            .extend(entry.hash_prefix);
+        self.current_bucket_encoded_entries
+            .extend(height_offset.to_le_bytes());
         Ok(())
     }
 
@@ -162,15 +167,17 @@ impl IndexWriter {
     fn advance_to(&mut self, bucket: u32) -> Result<(), ChainCopyError> {
         while self.current_bucket < bucket {
             let first_entry = (self.file.length() / ENTRY_BYTES as u64) as u32;
-            let entries = (self.pending_entries.len() / ENTRY_BYTES) as u32;
-            let checksum =
-                self.info
-                    .checksum(self.current_bucket, first_entry, &self.pending_entries);
+            let entries = (self.current_bucket_encoded_entries.len() / ENTRY_BYTES) as u32;
+            let checksum = self.info.checksum(
+                self.current_bucket,
+                first_entry,
+                &self.current_bucket_encoded_entries,
+            );
             self.bucket_directory
                 .extend(encode_numbers([first_entry, entries, checksum]));
 
-            self.file.write(&self.pending_entries)?;
-            self.pending_entries.clear();
+            self.file.write(&self.current_bucket_encoded_entries)?;
+            self.current_bucket_encoded_entries.clear();
             self.current_bucket += 1;
         }
         Ok(())
@@ -179,7 +186,7 @@ impl IndexWriter {
     fn seal(mut self) -> Result<IndexInfo, ChainCopyError> {
         self.advance_to(self.info.bucket_count())?;
         self.file.write(&self.bucket_directory)?;
-        self.file.seal(&self.info.span.file_name(EXTENSION))?;
+        self.file.seal(&self.info.block_span.file_name(EXTENSION))?;
         Ok(self.info)
     }
 }
@@ -192,7 +199,7 @@ pub(crate) struct HashIndexFile {
 
 impl HashIndexFile {
     pub(crate) fn open(directory: &Path, info: &IndexInfo) -> Result<Self, ChainCopyError> {
-        let path = directory.join(info.span.file_name(EXTENSION));
+        let path = directory.join(info.block_span.file_name(EXTENSION));
         Ok(Self {
             file: SealedFile::open(path, info.bytes())?,
             info: *info,
@@ -227,7 +234,11 @@ impl HashIndexFile {
             let [height_offset] = decode_numbers(&entry[KEY_BYTES..]);
             HashIndexEntry {
                 hash_prefix: std::array::from_fn(|i| entry[i]),
-                height: self.info.span.first.saturating_add(height_offset.into()),
+                height: self
+                    .info
+                    .block_span
+                    .first_height
+                    .saturating_add(height_offset.into()),
             }
         };
         Ok(bytes.chunks_exact(ENTRY_BYTES).map(decode).collect())

@@ -20,23 +20,32 @@ const MAX_BYTES: u64 = 64 << 20;
 /// The range of blocks that a file covers, by the heights of the first and the last block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Span {
-    pub(crate) first: u64,
-    pub(crate) last: u64,
+    #[serde(rename = "first")]
+    pub(crate) first_height: u64,
+    #[serde(rename = "last")]
+    pub(crate) last_height: u64,
     /// Hash of the last block, which distinguishes the files of two chains or of two branches.
-    pub(crate) hash: B256,
+    #[serde(rename = "hash")]
+    pub(crate) last_block_hash: B256,
 }
 
 impl Span {
     pub(crate) fn file_name(&self, extension: &str) -> String {
-        let Self { first, last, hash } = self;
+        let Self {
+            first_height: first,
+            last_height: last,
+            last_block_hash: hash,
+        } = self;
         let branch = hex::encode(&hash[..4]);
         format!("{first:012}-{last:012}-{branch}.{extension}")
     }
 
     /// Returns the initial value of the file's checksums, which ties the file to these blocks.
     pub(crate) fn checksum_seed(&self) -> u32 {
-        let heights = [self.first, self.last].map(u64::to_le_bytes).concat();
-        crc32c::crc32c_append(crc32c::crc32c(&heights), self.hash.as_slice())
+        let heights = [self.first_height, self.last_height]
+            .map(u64::to_le_bytes)
+            .concat();
+        crc32c::crc32c_append(crc32c::crc32c(&heights), self.last_block_hash.as_slice())
     }
 }
 
@@ -44,17 +53,20 @@ impl Span {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SegmentInfo {
     #[serde(flatten)]
-    pub(crate) span: Span,
-    pub(crate) chunks: u32,
-    pub(crate) bytes: u64,
+    pub(crate) block_span: Span,
+    #[serde(rename = "chunks")]
+    pub(crate) chunk_count: u32,
+    #[serde(rename = "bytes")]
+    pub(crate) size_bytes: u64,
 }
 
 /// The manifest's entry for an index file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct IndexInfo {
     #[serde(flatten)]
-    pub(crate) span: Span,
-    pub(crate) entries: u32,
+    pub(crate) block_span: Span,
+    #[serde(rename = "entries")]
+    pub(crate) entry_count: u32,
 }
 
 /// The files of a copy, each list in the order of their heights.
@@ -68,7 +80,8 @@ pub(crate) struct Manifest {
 /// The content of the manifest file.
 #[derive(Serialize, Deserialize)]
 struct Document {
-    format: u32,
+    #[serde(rename = "format")]
+    format_version: u32,
     /// Detects a damaged list. If an index file vanished from the list unnoticed, lookups of old
     /// receipts would return `null`.
     checksum: u32,
@@ -79,7 +92,8 @@ struct Document {
 /// The field of a [`Document`] that is read first, because a later format may change the others.
 #[derive(Deserialize)]
 struct Version {
-    format: u32,
+    #[serde(rename = "format")]
+    format_version: u32,
 }
 
 impl Manifest {
@@ -105,7 +119,9 @@ impl Manifest {
     /// Decodes the text of the file at `path`.
     pub(crate) fn decode(text: &str, path: &Path) -> Result<Self, ChainCopyError> {
         let damaged = |_| ChainCopyError::damaged(path);
-        let Version { format } = serde_json::from_str(text).map_err(damaged)?;
+        let Version {
+            format_version: format,
+        } = serde_json::from_str(text).map_err(damaged)?;
         if format > FORMAT {
             let path = path.to_owned();
             return Err(ChainCopyError::NewerFormat { path, format });
@@ -122,7 +138,7 @@ impl Manifest {
 
     pub(crate) fn encode(&self) -> String {
         let document = Document {
-            format: FORMAT,
+            format_version: FORMAT,
             checksum: self.checksum(),
             manifest: self.clone(),
         };

@@ -48,12 +48,12 @@ impl ChainCopy {
     /// Returns the heights of the first and the last block, unless there is none.
     pub fn heights(&self) -> Option<RangeInclusive<u64>> {
         let segments = &self.manifest.segments;
-        Some(segments.first()?.span.first..=segments.last()?.span.last)
+        Some(segments.first()?.block_span.first_height..=segments.last()?.block_span.last_height)
     }
 
     /// Returns the size of the files.
     pub fn bytes(&self) -> u64 {
-        let segments = self.manifest.segments.iter().map(|file| file.bytes);
+        let segments = self.manifest.segments.iter().map(|file| file.size_bytes);
         let indexes = self.manifest.indexes.iter().map(|file| file.bytes());
         segments.chain(indexes).sum()
     }
@@ -68,9 +68,9 @@ impl ChainCopy {
 
     /// Returns the hash of the block at a height.
     pub fn hash_at(&self, height: u64) -> Result<B256, ChainCopyError> {
-        let span = self.segment_at(height)?.span;
-        if span.last == height {
-            return Ok(span.hash);
+        let span = self.segment_at(height)?.block_span;
+        if span.last_height == height {
+            return Ok(span.last_block_hash);
         }
         Ok(self.block(height)?.hash)
     }
@@ -123,7 +123,9 @@ impl ChainCopy {
 
         let overlaps = |first: u64, last: u64| first <= *heights.end() && *heights.start() <= last;
         let segments = self.manifest.segments.iter();
-        for info in segments.filter(|info| overlaps(info.span.first, info.span.last)) {
+        for info in segments
+            .filter(|info| overlaps(info.block_span.first_height, info.block_span.last_height))
+        {
             let segment = Segment::open(&self.directory, info)?;
             segment.for_each_filter(|chunk, filter| {
                 let is_in_range = overlaps(*chunk.heights.start(), *chunk.heights.end());
@@ -170,7 +172,7 @@ impl ChainCopy {
                 Ok(())
             })?;
 
-            if tip != Some((info.span.last, info.span.hash)) {
+            if tip != Some((info.block_span.last_height, info.block_span.last_block_hash)) {
                 return Err(segment.damaged());
             }
         }
@@ -196,7 +198,7 @@ impl ChainCopy {
         // Use the last index file that starts at or below this height. An earlier file can cover
         // the height only with blocks that a reorganization has replaced.
         let infos = &self.manifest.indexes;
-        let end = infos.partition_point(|info| info.span.first <= block.number);
+        let end = infos.partition_point(|info| info.block_span.first_height <= block.number);
         let index = indexes[..end].last().ok_or_else(unindexed)?;
         for hash in block.hashes() {
             if !index.heights_of(hash)?.contains(&block.number) {
@@ -208,10 +210,10 @@ impl ChainCopy {
 
     fn segment_at(&self, height: u64) -> Result<&SegmentInfo, ChainCopyError> {
         let segments = &self.manifest.segments;
-        let position = segments.partition_point(|info| info.span.last < height);
+        let position = segments.partition_point(|info| info.block_span.last_height < height);
         segments
             .get(position)
-            .filter(|info| info.span.first <= height)
+            .filter(|info| info.block_span.first_height <= height)
             .ok_or(ChainCopyError::Lacks(height))
     }
 

@@ -74,9 +74,9 @@ impl SegmentWriter {
             file: PartialFile::create(directory, "blocks")?,
             compressor,
             block_span: Span {
-                first,
-                last: first,
-                hash: B256::ZERO,
+                first_height: first,
+                last_height: first,
+                last_block_hash: B256::ZERO,
             },
             open_chunk: ChunkBuilder::default(),
             encoded_log_filters: Vec::new(),
@@ -85,8 +85,8 @@ impl SegmentWriter {
     }
 
     pub(crate) fn push(&mut self, block: ProvenBlock) -> Result<(), FileError> {
-        self.block_span.last = block.number;
-        self.block_span.hash = block.hash;
+        self.block_span.last_height = block.number;
+        self.block_span.last_block_hash = block.hash;
         self.open_chunk.push(block);
 
         if self.open_chunk.is_full() {
@@ -96,7 +96,7 @@ impl SegmentWriter {
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.block_span.last - self.block_span.first + 1 >= MAX_BLOCKS
+        self.block_span.last_height - self.block_span.first_height + 1 >= MAX_BLOCKS
             || self.file.length() >= TARGET_SEGMENT_BYTES
     }
 
@@ -141,9 +141,9 @@ impl SegmentWriter {
         self.file.write(&filters)?;
         self.file.write(&table)?;
         let info = SegmentInfo {
-            span: self.block_span,
-            chunks,
-            bytes: self.file.length(),
+            block_span: self.block_span,
+            chunk_count: chunks,
+            size_bytes: self.file.length(),
         };
         self.file.seal(&self.block_span.file_name(EXTENSION))?;
         Ok(info)
@@ -173,24 +173,27 @@ pub(crate) struct Segment {
 impl Segment {
     /// Opens the file, and checks its length.
     pub(crate) fn file(directory: &Path, info: &SegmentInfo) -> Result<SealedFile, ChainCopyError> {
-        SealedFile::open(directory.join(info.span.file_name(EXTENSION)), info.bytes)
+        SealedFile::open(
+            directory.join(info.block_span.file_name(EXTENSION)),
+            info.size_bytes,
+        )
     }
 
     /// Opens the segment, and reads the table at its end.
     pub(crate) fn open(directory: &Path, info: &SegmentInfo) -> Result<Self, ChainCopyError> {
         let file = Self::file(directory, info)?;
-        let rows_bytes = info.chunks as usize * TABLE_ROW_BYTES;
+        let rows_bytes = info.chunk_count as usize * TABLE_ROW_BYTES;
         let table_bytes = (rows_bytes + 2 * CHECKSUM_BYTES) as u64;
-        let table = file.read(info.bytes.saturating_sub(table_bytes), table_bytes)?;
+        let table = file.read(info.size_bytes.saturating_sub(table_bytes), table_bytes)?;
 
         let [filters_checksum, checksum] = decode_numbers(&table[rows_bytes..]);
         let covered = &table[..rows_bytes + CHECKSUM_BYTES];
-        if crc32c_append(info.span.checksum_seed(), covered) != checksum {
+        if crc32c_append(info.block_span.checksum_seed(), covered) != checksum {
             return Err(file.damaged());
         }
 
         let mut chunks = Vec::new();
-        let mut next_height = info.span.first;
+        let mut next_height = info.block_span.first_height;
         let mut offset = 0;
         let mut all_filter_bytes = TRAILER_HEAD_BYTES as u64;
         for row in table[..rows_bytes].chunks_exact(TABLE_ROW_BYTES) {
@@ -215,7 +218,7 @@ impl Segment {
             offset += u64::from(compressed_bytes);
             all_filter_bytes += u64::from(filter_bytes);
         }
-        if next_height.checked_sub(1) != Some(info.span.last) {
+        if next_height.checked_sub(1) != Some(info.block_span.last_height) {
             return Err(file.damaged());
         }
 

@@ -31,9 +31,9 @@ pub struct ChainCopyWriter {
     /// The file for the blocks since the last commit.
     open_segment: Option<SegmentWriter>,
     /// The index entries of the blocks since the last commit.
-    uncommitted_entries: Vec<HashIndexEntry>,
+    uncommitted_index_entries: Vec<HashIndexEntry>,
     /// Height and hash of the last block that was appended.
-    tip: Option<(u64, B256)>,
+    last_appended_block: Option<(u64, B256)>,
     _lock: File,
 }
 
@@ -70,8 +70,8 @@ impl ChainCopyWriter {
             directory: directory.to_owned(),
             manifest,
             open_segment: None,
-            uncommitted_entries: Vec::new(),
-            tip: None,
+            uncommitted_index_entries: Vec::new(),
+            last_appended_block: None,
             _lock: lock,
         };
         writer.committed().check_files()?;
@@ -86,7 +86,7 @@ impl ChainCopyWriter {
 
     /// Returns the height of the block that must come next, or `None` if the copy is empty.
     pub fn next_height(&self) -> Option<u64> {
-        self.tip.map(|(number, _)| number + 1)
+        self.last_appended_block.map(|(number, _)| number + 1)
     }
 
     /// Appends a block, and commits if that fills a file.
@@ -96,7 +96,7 @@ impl ChainCopyWriter {
     /// the blocks since the last commit are lost.
     pub fn append(&mut self, block: ProvenBlock) -> Result<(), ChainCopyError> {
         let is_child = |(number, hash)| block.number == number + 1 && block.parent_hash == hash;
-        if !self.tip.is_none_or(is_child) {
+        if !self.last_appended_block.is_none_or(is_child) {
             return Err(ChainCopyError::Unlinked(block.number));
         }
 
@@ -107,8 +107,8 @@ impl ChainCopyWriter {
         let entries = block
             .hashes()
             .map(|hash| HashIndexEntry::new(hash, block.number));
-        self.uncommitted_entries.extend(entries);
-        self.tip = Some((block.number, block.hash));
+        self.uncommitted_index_entries.extend(entries);
+        self.last_appended_block = Some((block.number, block.hash));
         segment
             .push(block)
             .inspect_err(|_| self.discard_uncommitted())?;
@@ -140,11 +140,11 @@ impl ChainCopyWriter {
 
         // A lookup reads every index file. Merging files of similar size keeps their number
         // logarithmic, until they reach `MAX_MERGED_ENTRIES`.
-        let entries = mem::take(&mut self.uncommitted_entries);
-        let mut newest = index::write(&self.directory, segment.span, entries)?;
+        let entries = mem::take(&mut self.uncommitted_index_entries);
+        let mut newest = index::write(&self.directory, segment.block_span, entries)?;
         while let Some(older) = manifest.indexes.pop_if(|older| {
-            older.entries / 2 <= newest.entries
-                && older.entries.saturating_add(newest.entries) <= MAX_MERGED_ENTRIES
+            older.entry_count / 2 <= newest.entry_count
+                && older.entry_count.saturating_add(newest.entry_count) <= MAX_MERGED_ENTRIES
         }) {
             newest = index::merge(&self.directory, &older, &newest)?;
         }
@@ -160,13 +160,18 @@ impl ChainCopyWriter {
     /// When the manifest cannot be written.
     pub fn rewind(&mut self, height: u64) -> Result<(), ChainCopyError> {
         let mut manifest = self.manifest.clone();
-        manifest.segments.retain(|file| file.span.last <= height);
+        manifest
+            .segments
+            .retain(|file| file.block_span.last_height <= height);
 
         // An index file that reaches beyond the remaining blocks stays, since entries are hints.
-        let last_height = manifest.segments.last().map(|file| file.span.last);
+        let last_height = manifest
+            .segments
+            .last()
+            .map(|file| file.block_span.last_height);
         manifest
             .indexes
-            .retain(|file| Some(file.span.first) <= last_height);
+            .retain(|file| Some(file.block_span.first_height) <= last_height);
 
         let outcome = self.replace_manifest(manifest);
         self.discard_uncommitted();
@@ -181,8 +186,8 @@ impl ChainCopyWriter {
         let segments = self.manifest.segments.iter();
         let indexes = self.manifest.indexes.iter();
         let listed: BTreeSet<OsString> = segments
-            .map(|file| file.span.file_name(segment::EXTENSION))
-            .chain(indexes.map(|file| file.span.file_name(index::EXTENSION)))
+            .map(|file| file.block_span.file_name(segment::EXTENSION))
+            .chain(indexes.map(|file| file.block_span.file_name(index::EXTENSION)))
             .map(OsString::from)
             .collect();
 
@@ -196,9 +201,10 @@ impl ChainCopyWriter {
 
     fn discard_uncommitted(&mut self) {
         let last = self.manifest.segments.last();
-        self.tip = last.map(|file| (file.span.last, file.span.hash));
+        self.last_appended_block =
+            last.map(|file| (file.block_span.last_height, file.block_span.last_block_hash));
         self.open_segment = None;
-        self.uncommitted_entries.clear();
+        self.uncommitted_index_entries.clear();
     }
 }
 

@@ -92,7 +92,7 @@ impl fmt::Debug for TlsTrust {
 
 /// Returns the usable certificates of a CA file, and logs the others.
 fn usable_certificates(bundle: CertificateBundle, path: &Path) -> Vec<CertificateDer<'static>> {
-    for skipped in &bundle.skipped {
+    for skipped in &bundle.skipped_certificates {
         tracing::warn!("{}: a CA is not trusted: {skipped}", path.display());
     }
     bundle.certificates
@@ -199,7 +199,7 @@ impl TlsTrust {
             source,
         })?;
         let bundle = CertificateBundle::parse(&text);
-        let first_skipped = bundle.skipped.first().copied();
+        let first_skipped = bundle.skipped_certificates.first().copied();
 
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(usable_certificates(bundle, path));

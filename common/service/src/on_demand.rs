@@ -14,7 +14,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A broadcast channel, and the state of its single producer.
 pub struct OnDemandBroadcast<T> {
-    items: broadcast::Sender<T>,
+    item_sender: broadcast::Sender<T>,
     is_ready: watch::Sender<bool>,
     is_producer_running: Mutex<bool>,
 }
@@ -23,7 +23,7 @@ impl<T: Clone> OnDemandBroadcast<T> {
     /// Returns a channel that buffers up to `capacity` items for a slow subscriber.
     pub fn new(capacity: usize) -> Self {
         Self {
-            items: broadcast::Sender::new(capacity),
+            item_sender: broadcast::Sender::new(capacity),
             is_ready: watch::Sender::new(false),
             is_producer_running: Mutex::default(),
         }
@@ -32,7 +32,7 @@ impl<T: Clone> OnDemandBroadcast<T> {
     /// Subscribes to all future items, and waits briefly for the producer to be ready. Calls
     /// `start` if no producer is running.
     pub async fn subscribe(&self, start: impl FnOnce()) -> broadcast::Receiver<T> {
-        let items = self.items.subscribe();
+        let items = self.item_sender.subscribe();
 
         let was_running = std::mem::replace(&mut *self.is_producer_running.lock(), true);
         if !was_running {
@@ -48,7 +48,7 @@ impl<T: Clone> OnDemandBroadcast<T> {
     /// because the next subscriber starts a new one.
     pub fn is_wanted(&self) -> bool {
         let mut is_running = self.is_producer_running.lock();
-        *is_running = self.items.receiver_count() > 0;
+        *is_running = self.item_sender.receiver_count() > 0;
         if !*is_running {
             self.set_ready(false);
         }
@@ -62,7 +62,7 @@ impl<T: Clone> OnDemandBroadcast<T> {
 
     /// Broadcasts an item. Returns whether there is any subscriber.
     pub fn send(&self, item: T) -> bool {
-        self.items.send(item).is_ok()
+        self.item_sender.send(item).is_ok()
     }
 }
 

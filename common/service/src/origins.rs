@@ -13,7 +13,7 @@ use crate::user_file::value;
 pub struct AllowedOrigins {
     allows_any: bool,
     allows_local: bool,
-    listed: BTreeSet<String>,
+    listed_origins: BTreeSet<String>,
 }
 
 /// The error for a text that is not a valid list of origins.
@@ -29,7 +29,7 @@ impl Default for AllowedOrigins {
         Self {
             allows_any: false,
             allows_local: true,
-            listed: BTreeSet::new(),
+            listed_origins: BTreeSet::new(),
         }
     }
 }
@@ -65,7 +65,7 @@ impl AllowedOrigins {
     /// of their own and act for the person who installed them. Programs other than browsers could
     /// just as well omit the header.
     pub fn allow(&self, origin: &str) -> bool {
-        if self.allows_any || self.listed.contains(origin) {
+        if self.allows_any || self.listed_origins.contains(origin) {
             return true;
         }
 
@@ -106,7 +106,7 @@ impl AllowedOrigins {
         let is_own_address = header_value(header::HOST) == Some(authority)
             && (scheme == "https"
                 || split_origin(origin).is_some_and(|(_, uri)| uri.port().is_some()));
-        is_own_address || scheme.ends_with("-extension") || self.listed.contains(origin)
+        is_own_address || scheme.ends_with("-extension") || self.listed_origins.contains(origin)
     }
 }
 
@@ -117,7 +117,7 @@ impl FromStr for AllowedOrigins {
         let mut origins = Self {
             allows_any: false,
             allows_local: false,
-            listed: BTreeSet::new(),
+            listed_origins: BTreeSet::new(),
         };
 
         for entry in value::list(text) {
@@ -126,10 +126,10 @@ impl FromStr for AllowedOrigins {
                 "local" => origins.allows_local = true,
                 "none" => {}
                 "null" => {
-                    origins.listed.insert("null".to_owned());
+                    origins.listed_origins.insert("null".to_owned());
                 }
                 origin if split_origin(origin).is_some() => {
-                    origins.listed.insert(origin.to_ascii_lowercase());
+                    origins.listed_origins.insert(origin.to_ascii_lowercase());
                 }
                 _ => return Err(ParseOriginsError),
             }

@@ -60,7 +60,7 @@ pub struct SkippedCertificate {
 #[derive(Debug, Default)]
 pub(crate) struct CertificateBundle {
     pub(crate) certificates: Vec<CertificateDer<'static>>,
-    pub(crate) skipped: Vec<SkippedCertificate>,
+    pub(crate) skipped_certificates: Vec<SkippedCertificate>,
 }
 
 impl CertificateBundle {
@@ -75,7 +75,7 @@ impl CertificateBundle {
             match section.certificate() {
                 Ok(certificate) => bundle.certificates.push(certificate),
                 Err(flaw) => bundle
-                    .skipped
+                    .skipped_certificates
                     .push(skipped_at(section.begin_byte_offset, flaw)),
             }
         }
@@ -85,7 +85,7 @@ impl CertificateBundle {
             .find_map(|dashes| text.find(dashes));
         if let Some(offset) = other_encoding_offset {
             let skipped = skipped_at(offset, PemFlaw::OtherEncoding);
-            bundle.skipped.push(skipped);
+            bundle.skipped_certificates.push(skipped);
         }
         bundle
     }
@@ -101,7 +101,7 @@ impl CertificateBundle {
 
 /// Returns the certificates in a file that are skipped because they cannot be used.
 pub fn skipped_certificates(path: &Path) -> Vec<SkippedCertificate> {
-    CertificateBundle::read_or_empty(path).skipped
+    CertificateBundle::read_or_empty(path).skipped_certificates
 }
 
 /// Returns the first private key in a text.

@@ -90,7 +90,7 @@ struct ReasonLabel {
 #[derive(Debug)]
 struct RefusalRecorderInner {
     counts_by_reason: Family<ReasonLabel, Counter>,
-    throttle: Mutex<KeyedLogThrottle<(String, Option<IpAddr>)>>,
+    log_throttle: Mutex<KeyedLogThrottle<(String, Option<IpAddr>)>>,
 }
 
 /// The counters and the log throttle for the requests that a process refuses. Clones share them.
@@ -101,7 +101,7 @@ impl Default for RefusalRecorder {
     fn default() -> Self {
         Self(Arc::new(RefusalRecorderInner {
             counts_by_reason: Family::default(),
-            throttle: Mutex::new(KeyedLogThrottle::new(LOG_PERIOD, MAX_LINES_PER_PERIOD)),
+            log_throttle: Mutex::new(KeyedLogThrottle::new(LOG_PERIOD, MAX_LINES_PER_PERIOD)),
         }))
     }
 }
@@ -116,7 +116,7 @@ impl RefusalRecorder {
         self.0.counts_by_reason.get_or_create(&label).inc();
 
         let key = (label.reason, requester.address);
-        let suppressed_lines = self.0.throttle.lock().pass(key, Instant::now());
+        let suppressed_lines = self.0.log_throttle.lock().pass(key, Instant::now());
         if let Some(unlogged) = suppressed_lines {
             tracing::warn!(
                 reason,

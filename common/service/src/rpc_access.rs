@@ -151,7 +151,7 @@ pub struct RpcAccess {
     /// Methods that may be called.
     pub allowed_methods: AllowedMethods,
     /// Where refused requests and denied calls are counted and logged.
-    pub refusals: RefusalRecorder,
+    pub refusal_recorder: RefusalRecorder,
 }
 
 impl RpcAccess {
@@ -196,14 +196,15 @@ impl RpcAccess {
                 jwt_subject: refusal.jwt_subject.as_deref(),
                 ..Requester::from_address(address)
             };
-            self.refusals.record(refusal.reason.code(), requester);
+            self.refusal_recorder
+                .record(refusal.reason.code(), requester);
             refusal.reason
         })?;
 
         if let Some((issuer, subject)) = self.jwt_issuer.as_ref().zip(grant.jwt_subject()) {
             issuer.log_use(subject, address);
         }
-        Ok(grant.used_from(address, &self.refusals))
+        Ok(grant.used_from(address, &self.refusal_recorder))
     }
 
     fn check(&self, headers: &HeaderMap, now: SystemTime) -> Result<AccessGrant, AccessRefusal> {

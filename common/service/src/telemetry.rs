@@ -120,7 +120,7 @@ fn is_misspelt_level(directive: &str) -> bool {
 struct ReloadableLogFilter {
     handle: reload::Handle<EnvFilter, Registry>,
     /// Directives for libraries that log too much. They precede the user's directives.
-    quiet_directives: &'static str,
+    noisy_library_directives: &'static str,
 }
 
 /// Set when logging starts.
@@ -159,7 +159,7 @@ fn all_directives(quiet: &str, filter: &str) -> String {
 /// When the filter is not valid; the old one stays.
 pub fn set_filter(filter: &str) -> Result<(), LogFilterError> {
     let current = FILTER.get().ok_or(LogFilterError::NoLog)?;
-    let directives = all_directives(current.quiet_directives, &parse_filter(filter)?);
+    let directives = all_directives(current.noisy_library_directives, &parse_filter(filter)?);
     let parsed = EnvFilter::builder().parse(directives)?;
     Ok(current.handle.reload(parsed)?)
 }
@@ -188,7 +188,7 @@ fn start(format: LogFormat, is_concise: bool, quiet: &'static str, filter: &str)
     // `set` fails only on a second call, which also fails at `init()` below.
     let _ = FILTER.set(ReloadableLogFilter {
         handle,
-        quiet_directives: quiet,
+        noisy_library_directives: quiet,
     });
 
     let registry = tracing_subscriber::registry().with(filter);

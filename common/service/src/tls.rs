@@ -343,7 +343,7 @@ fn read(path: &Path) -> Result<Zeroizing<String>, CertificateFault> {
 pub(crate) fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, CertificateFault> {
     let CertificateBundle {
         certificates,
-        skipped,
+        skipped_certificates: skipped,
     } = CertificateBundle::parse(&read(certificate)?);
     let damaged = |skipped: &SkippedCertificate| CertificateFault::Damaged {
         path: certificate.to_owned(),

@@ -51,7 +51,7 @@ pub fn endpoint(text: &str) -> Result<Url, &'static str> {
 pub struct SpanExporter<L> {
     http: reqwest::Client,
     traces_url: String,
-    spans: SpanCollector,
+    span_collector: SpanCollector,
     service_name: &'static str,
     instance_label: watch::Receiver<L>,
 }
@@ -77,7 +77,7 @@ impl<L: Display> SpanExporter<L> {
         Ok(Self {
             http,
             traces_url: format!("{base}/v1/traces"),
-            spans,
+            span_collector: spans,
             service_name: service,
             instance_label: label,
         })
@@ -108,15 +108,15 @@ impl<L: Display> SpanExporter<L> {
     /// Sends batches until the queue is empty or a request fails. A failed batch is dropped.
     async fn flush(&self) -> Result<(), SpanExportError> {
         loop {
-            let batch = self.spans.take(MAX_BATCH_SPANS);
+            let batch = self.span_collector.take(MAX_BATCH_SPANS);
             if batch.is_empty() {
                 return Ok(());
             }
 
             let sent = self.post(&batch).await;
             match &sent {
-                Ok(()) => self.spans.sent(batch.len()),
-                Err(_) => self.spans.count_dropped(batch.len()),
+                Ok(()) => self.span_collector.sent(batch.len()),
+                Err(_) => self.span_collector.count_dropped(batch.len()),
             }
             sent?;
         }

@@ -61,13 +61,13 @@ pub enum SettingsFileFault {
 pub struct SettingsFileEntry {
     /// The role whose table contains the entry. `None` at the top level, where the entry applies to
     /// every role that has the setting.
-    pub role_table: Option<Role>,
+    pub enclosing_role_table: Option<Role>,
     /// The name of the setting's variable.
     pub variable_name: String,
     /// The value, as a variable would hold it.
     pub value: String,
     /// The entry's line number, if the value is empty and the file is TOML.
-    pub(crate) empty_value_line: Option<usize>,
+    pub(crate) empty_value_line_number: Option<usize>,
 }
 
 /// The settings of a file.
@@ -133,7 +133,7 @@ impl SettingsFile {
         let entry = self
             .entries
             .iter()
-            .rfind(|entry| entry.role_table == table && entry.variable_name == name)?;
+            .rfind(|entry| entry.enclosing_role_table == table && entry.variable_name == name)?;
         Some(entry.value.as_str()).filter(|value| !value.is_empty())
     }
 }
@@ -189,7 +189,7 @@ fn toml_entries(text: &str) -> Result<Vec<SettingsFileEntry>, SettingsFileFault>
             let name = key.to_uppercase().replace('-', "_");
             let is_duplicate = entries
                 .iter()
-                .any(|entry| entry.role_table == table && entry.variable_name == name);
+                .any(|entry| entry.enclosing_role_table == table && entry.variable_name == name);
             if is_duplicate {
                 return Err(SettingsFileFault::Twice { name });
             }
@@ -204,10 +204,10 @@ fn toml_entries(text: &str) -> Result<Vec<SettingsFileEntry>, SettingsFileFault>
             let value = text_of(value.get_ref()).ok_or_else(unsupported_type)?;
             let empty_value_line = value.is_empty().then(|| line_of(offset));
             entries.push(SettingsFileEntry {
-                role_table: table,
+                enclosing_role_table: table,
                 variable_name: name,
                 value,
-                empty_value_line,
+                empty_value_line_number: empty_value_line,
             });
         }
     }
@@ -244,10 +244,10 @@ fn env_entries(text: &str) -> Result<Vec<SettingsFileEntry>, SettingsFileFault> 
             .split_once('=')
             .ok_or(SettingsFileFault::Line { line })?;
         entries.push(SettingsFileEntry {
-            role_table: None,
+            enclosing_role_table: None,
             variable_name: name.trim().to_owned(),
             value: env_value(value).to_owned(),
-            empty_value_line: None,
+            empty_value_line_number: None,
         });
     }
     Ok(entries)

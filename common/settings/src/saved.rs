@@ -49,10 +49,12 @@ pub struct SavedSetting {
     /// The value, which may be a secret.
     pub value: String,
     /// Whether the value names a file whose content belongs in the backup.
-    pub is_file: bool,
+    #[serde(rename = "is_file")]
+    pub is_file_path: bool,
     /// Whether this is a security setting. The flag is saved because the release that restores the
     /// backup may not know the setting.
-    pub is_security: bool,
+    #[serde(rename = "is_security")]
+    pub is_security_setting: bool,
 }
 
 impl fmt::Debug for SavedSetting {
@@ -66,7 +68,8 @@ impl fmt::Debug for SavedSetting {
 pub struct SavedSettings {
     settings: Vec<SavedSetting>,
     /// Content in hex, by path. A file that could not be read has no entry.
-    files: BTreeMap<String, String>,
+    #[serde(rename = "files")]
+    hex_content_by_path: BTreeMap<String, String>,
     is_complete: bool,
 }
 
@@ -102,16 +105,16 @@ impl SavedSettings {
             values.retain(|name, value| catalogue.has(role, name) && !value.text.is_empty());
             settings.extend(values.into_iter().map(|(name, value)| SavedSetting {
                 role,
-                is_file: catalogue.has_mark::<InputFileMark>(&name)
+                is_file_path: catalogue.has_mark::<InputFileMark>(&name)
                     && !FILES_BACKED_UP_ELSEWHERE.contains(&name.as_str()),
-                is_security: catalogue.has_mark::<SecurityMark>(&name),
+                is_security_setting: catalogue.has_mark::<SecurityMark>(&name),
                 name,
                 value: value.text,
             }));
         }
         Self {
             settings,
-            files: BTreeMap::new(),
+            hex_content_by_path: BTreeMap::new(),
             is_complete: true,
         }
     }
@@ -119,7 +122,11 @@ impl SavedSettings {
     /// Makes the relative paths of files start at a directory.
     #[must_use]
     pub fn located_in(mut self, directory: &Path) -> Self {
-        for setting in self.settings.iter_mut().filter(|setting| setting.is_file) {
+        for setting in self
+            .settings
+            .iter_mut()
+            .filter(|setting| setting.is_file_path)
+        {
             setting.value = directory
                 .join(&setting.value)
                 .to_string_lossy()
@@ -131,7 +138,7 @@ impl SavedSettings {
     /// Makes the relative paths of files and of the backup start at the working directory.
     fn located_here(mut self) -> Self {
         for setting in &mut self.settings {
-            if (setting.is_file || is_directory_for_url(&setting.name, &setting.value))
+            if (setting.is_file_path || is_directory_for_url(&setting.name, &setting.value))
                 && let Ok(path) = absolute(&setting.value)
             {
                 setting.value = path.to_string_lossy().into_owned();
@@ -143,10 +150,10 @@ impl SavedSettings {
     /// Adds the current content of the files.
     #[must_use]
     pub fn with_files(mut self) -> Self {
-        self.files = self
+        self.hex_content_by_path = self
             .settings
             .iter()
-            .filter(|setting| setting.is_file)
+            .filter(|setting| setting.is_file_path)
             .filter_map(|setting| {
                 let content = read_file(Path::new(&setting.value))?;
                 Some((setting.value.clone(), hex::encode(content)))
@@ -157,9 +164,9 @@ impl SavedSettings {
 
     /// Returns whether the content of every file is there.
     pub fn has_all_files(&self) -> bool {
-        self.settings
-            .iter()
-            .all(|setting| !setting.is_file || self.files.contains_key(&setting.value))
+        self.settings.iter().all(|setting| {
+            !setting.is_file_path || self.hex_content_by_path.contains_key(&setting.value)
+        })
     }
 
     /// Removes a setting, and returns it.
@@ -194,7 +201,7 @@ impl SavedSettings {
 
     /// Returns the content of the file that a setting names; `None` if it could not be read.
     pub fn content(&self, setting: &SavedSetting) -> Option<Vec<u8>> {
-        hex::decode(self.files.get(&setting.value)?).ok()
+        hex::decode(self.hex_content_by_path.get(&setting.value)?).ok()
     }
 }
 

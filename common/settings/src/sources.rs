@@ -73,7 +73,7 @@ pub struct SettingValue {
     /// Where the value was given.
     pub source: SettingSource,
     /// Why the value is not expanded, if it is a path with such a problem.
-    path_problem: Option<PathProblem>,
+    path_expansion_problem: Option<PathProblem>,
 }
 
 impl SettingValue {
@@ -82,7 +82,7 @@ impl SettingValue {
         Self {
             text: text.into(),
             source,
-            path_problem: None,
+            path_expansion_problem: None,
         }
     }
 
@@ -91,7 +91,7 @@ impl SettingValue {
         Some(SettingFinding::of_path(
             name,
             self.source.clone(),
-            self.path_problem.clone()?,
+            self.path_expansion_problem.clone()?,
         ))
     }
 }
@@ -114,7 +114,7 @@ pub struct SettingSources {
     pub config_file: Option<SettingsFile>,
     /// Whether the user did not name `config_file`, and it was remembered by a home (the directory in
     /// which `axolotl up` keeps a chain).
-    pub is_config_remembered: bool,
+    pub is_config_path_remembered: bool,
     /// Whether this is a service of the Compose file, which gives all roles the same variables, and
     /// passes on empty ones.
     pub is_in_compose: bool,
@@ -239,12 +239,15 @@ impl SettingSources {
             return BTreeMap::new();
         };
         let entries = file.entries.iter().filter_map(|entry| {
-            let value = self.in_file(file, entry.role_table, &entry.variable_name)?;
-            let text = match value.path_problem {
+            let value = self.in_file(file, entry.enclosing_role_table, &entry.variable_name)?;
+            let text = match value.path_expansion_problem {
                 None | Some(PathProblem::Literal { .. }) => value.text,
                 Some(_) => entry.value.clone(),
             };
-            Some(((entry.role_table, entry.variable_name.clone()), text))
+            Some((
+                (entry.enclosing_role_table, entry.variable_name.clone()),
+                text,
+            ))
         });
         entries.collect()
     }
@@ -258,7 +261,7 @@ impl SettingSources {
         SettingValue {
             text,
             source,
-            path_problem: problem,
+            path_expansion_problem: problem,
         }
     }
 
@@ -290,7 +293,7 @@ impl SettingSources {
         Some(SettingValue {
             text,
             source,
-            path_problem: problem,
+            path_expansion_problem: problem,
         })
     }
 
@@ -319,7 +322,7 @@ impl SettingSources {
         };
         let findings = file.entries.iter().filter_map(|entry| {
             let roles = self.catalogue.roles(&entry.variable_name);
-            let problem = match entry.role_table {
+            let problem = match entry.enclosing_role_table {
                 _ if roles.is_empty() => unknown(&self.catalogue, &entry.variable_name),
                 Some(role) if !roles.contains(&role) => SettingProblem::OtherRole { roles },
                 _ if self
@@ -327,7 +330,7 @@ impl SettingSources {
                     .has_mark::<SecurityMark>(&entry.variable_name) =>
                 {
                     SettingProblem::Empty {
-                        line: entry.empty_value_line?,
+                        line: entry.empty_value_line_number?,
                     }
                 }
                 _ => return None,
@@ -337,7 +340,7 @@ impl SettingSources {
                 setting_name: entry.variable_name.clone(),
                 source: SettingSource::File {
                     path: file.path.clone(),
-                    table: entry.role_table,
+                    table: entry.enclosing_role_table,
                 },
                 problem,
                 is_fatal: true,

@@ -54,7 +54,7 @@ fn a_scheduled_fork_applies_from_its_height_unless_it_is_cancelled() {
 #[test]
 fn redundant_conflicting_or_late_fork_changes_are_refused() {
     let scheduled = ForkSchedule {
-        in_force: Fork::PRAGUE,
+        fork_before_next_activation: Fork::PRAGUE,
         next_activation: Some(ForkActivation {
             fork: Fork::OSAKA,
             height: Height(20),

@@ -2,7 +2,7 @@ use super::*;
 
 fn at(timeline: Option<u64>, epoch: u64, height: u64, hash: u8) -> Frontier {
     Frontier {
-        timeline: timeline.map(Epoch),
+        timeline_start_epoch: timeline.map(Epoch),
         epoch: Epoch(epoch),
         height: Height(height),
         block_hash: (hash > 0).then_some(Hash([hash; 32])),

@@ -13,7 +13,7 @@ pub struct KeylessDeployment {
     /// The sender of that transaction, which must be able to pay for it.
     pub sender: &'static str,
     /// The address of the contract.
-    pub contract: &'static str,
+    pub contract_address: &'static str,
 }
 
 /// The deployments whose senders a development chain funds.
@@ -21,32 +21,32 @@ pub const KEYLESS_DEPLOYMENTS: [KeylessDeployment; 6] = [
     // Arachnid's CREATE2 deployer, which Foundry uses.
     KeylessDeployment {
         sender: "0x3fab184622dc19b6109349b94811493bf2a45362",
-        contract: "0x4e59b44847b379578588920ca78fbf26c0b4956c",
+        contract_address: "0x4e59b44847b379578588920ca78fbf26c0b4956c",
     },
     // Multicall3.
     KeylessDeployment {
         sender: "0x05f32b3cc3888453ff71b01135b34ff8e41263f2",
-        contract: "0xca11bde05977b3631167028862be2a173976ca11",
+        contract_address: "0xca11bde05977b3631167028862be2a173976ca11",
     },
     // The registry of ERC-1820.
     KeylessDeployment {
         sender: "0xa990077c3205cbdf861e17fa532eeb069ce9ff96",
-        contract: "0x1820a4b7618bde71dce8cdc73aab6c95905fad24",
+        contract_address: "0x1820a4b7618bde71dce8cdc73aab6c95905fad24",
     },
     // The singleton factory of ERC-2470.
     KeylessDeployment {
         sender: "0xbb6e024b9cffacb947a71991e386681b1cd1477d",
-        contract: "0xce0042b868300000d44a59004da54a005ffdcf9f",
+        contract_address: "0xce0042b868300000d44a59004da54a005ffdcf9f",
     },
     // CreateX.
     KeylessDeployment {
         sender: "0xed456e05caab11d66c4c797dd6c1d6f9a7f352b5",
-        contract: "0xba5ed099633d3b313e4d5f7bdc1305d3c28ba5ed",
+        contract_address: "0xba5ed099633d3b313e4d5f7bdc1305d3c28ba5ed",
     },
     // Safe's singleton factory, whose transaction is signed for each chain ID.
     KeylessDeployment {
         sender: "0xe1cb04a0fa36ddd16a06ea828007e35e1a3cbc37",
-        contract: "0x914d7fec6aac8cd542e72bca78b30650d45643d7",
+        contract_address: "0x914d7fec6aac8cd542e72bca78b30650d45643d7",
     },
 ];
 

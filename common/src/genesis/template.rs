@@ -280,12 +280,14 @@ impl GenesisTemplate {
         })?;
 
         if axolotl.field_needing_0_7().is_some() {
-            axolotl.oldest_release.get_or_insert(OldestRelease::V0_7);
+            axolotl
+                .oldest_allowed_release
+                .get_or_insert(OldestRelease::V0_7);
         }
 
         // Release 0.6 refuses a genesis with `oldestRelease`, even if that names 0.6.
-        if axolotl.oldest_release == Some(OldestRelease::V0_6) {
-            axolotl.oldest_release = None;
+        if axolotl.oldest_allowed_release == Some(OldestRelease::V0_6) {
+            axolotl.oldest_allowed_release = None;
             axolotl.uses_compact_storage = true;
         }
 
@@ -637,7 +639,10 @@ mod tests {
         assert_eq!(accounts.len(), 7, "six senders and the zero address");
         assert_eq!(accounts[own_sender]["balance"], "0x5");
         assert!(chain.axolotl().has_development_defaults);
-        assert_eq!(chain.axolotl().oldest_release, Some(OldestRelease::V0_7));
+        assert_eq!(
+            chain.axolotl().oldest_allowed_release,
+            Some(OldestRelease::V0_7)
+        );
         assert_eq!(marked.differences(&chain), []);
         assert_eq!(marked.differences(&unmarked_chain), []);
     }

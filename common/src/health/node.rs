@@ -28,25 +28,25 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub struct NodeObservations {
     /// The node's label.
-    pub label: Option<NodeId>,
+    pub node_id: Option<NodeId>,
     /// The node's entry in the validators of `view`, if it has a seat.
     pub seat: Option<ValidatorView>,
     /// Epoch of the node's next block.
     pub epoch: Epoch,
     /// Why the node is not ready.
-    pub unready: Option<Unready>,
+    pub unready_reason: Option<Unready>,
     /// Why the node must never vote from its data directory.
-    pub unfit: Option<Notice>,
+    pub unfit_to_vote_reason: Option<Notice>,
     /// Present while the node gets no new blocks.
-    pub stall: Option<ChainHalt>,
+    pub chain_halt: Option<ChainHalt>,
     /// The space on the disk with the node's data.
     pub disk: Option<DiskSpace>,
     /// When the node's TLS certificate expires (RFC 3339), if it is due for renewal.
-    pub certificate_expiry: Option<String>,
+    pub due_tls_certificate_expiry: Option<String>,
     /// Why calls to the registry fail.
-    pub registry_failure: Option<String>,
+    pub registry_call_error: Option<String>,
     /// The chain as the node sees it.
-    pub view: ChainView,
+    pub chain_view: ChainView,
 }
 
 /// Returns the conditions that a node reports. For a node of an earlier release, returns those that
@@ -63,11 +63,11 @@ pub fn conditions_of(status: &NodeSelfStatus) -> Vec<HealthCondition> {
             public_key: status.public_key,
             owner: None,
             is_reachable: true,
-            voting: Some(status.voting),
+            has_voted_recently: Some(status.is_voting),
         }),
-        unready: (!status.is_ready_for_transactions).then_some(Unready::NotReady),
-        unfit: status.unfit_reason.clone(),
-        stall: status.chain_halt.as_deref().cloned(),
+        unready_reason: (!status.is_ready_for_transactions).then_some(Unready::NotReady),
+        unfit_to_vote_reason: status.unfit_to_vote_reason.clone(),
+        chain_halt: status.chain_halt.as_deref().cloned(),
         ..NodeObservations::default()
     };
     observations.conditions()
@@ -87,8 +87,8 @@ impl NodeObservations {
 
         // If the chain has halted or this node has a seat, another condition raises the alert.
         let is_own_fault_explained = halt.is_some() || self.seat.is_some();
-        let is_cut_off =
-            halt.is_none() && matches!(self.unready, Some(Unready::ValidatorsMissing { .. }));
+        let is_cut_off = halt.is_none()
+            && matches!(self.unready_reason, Some(Unready::ValidatorsMissing { .. }));
 
         let mut conditions = Vec::from_iter(self.full_disks().map(|fault| fault.raise()));
         conditions.extend(halt.map(|halt| NodeFault::ChainHalted(halt.clone()).raise()));
@@ -106,13 +106,13 @@ impl NodeObservations {
     }
 
     fn registry(&self) -> Option<&RegistryView> {
-        self.view.registry.as_ref()
+        self.chain_view.registry_view.as_ref()
     }
 
     /// Returns the seats of the node's owner.
     fn owned_seats(&self) -> impl Iterator<Item = &ValidatorView> {
-        let owner = &self.view.owner;
-        self.view
+        let owner = &self.chain_view.node_owner;
+        self.chain_view
             .validators
             .iter()
             .filter(move |seat| owner.is_some() && seat.owner == *owner)
@@ -128,15 +128,20 @@ impl NodeObservations {
     /// Returns the node's stall if the whole chain has stopped, and not just this node.
     fn chain_halt(&self) -> Option<&ChainHalt> {
         // A follower cannot tell a halt from upstreams that have stalled, and reports `stale`.
-        let stall = self.stall.as_ref().filter(|_| !self.view.is_follower)?;
+        let stall = self
+            .chain_halt
+            .as_ref()
+            .filter(|_| !self.chain_view.is_follower)?;
 
         // If the registry knows a higher block, the chain has gone on without this node.
         let registry = self.registry();
-        if registry.is_some_and(|registry| registry.height > stall.last_block_height) {
+        if registry
+            .is_some_and(|registry| registry.highest_reported_height > stall.last_block_height)
+        {
             return None;
         }
 
-        let is_halted = match &self.unready {
+        let is_halted = match &self.unready_reason {
             Some(Unready::ValidatorsMissing { .. }) => {
                 self.reaches_another_member() || registry.is_some_and(|registry| registry.is_halted)
             }
@@ -149,8 +154,8 @@ impl NodeObservations {
     /// Returns whether the node reaches a validator outside its own site.
     fn reaches_another_member(&self) -> bool {
         let is_sibling =
-            |seat: &ValidatorView| seat.owner.is_some() && seat.owner == self.view.owner;
-        self.view
+            |seat: &ValidatorView| seat.owner.is_some() && seat.owner == self.chain_view.node_owner;
+        self.chain_view
             .validators
             .iter()
             .any(|seat| seat.is_reachable && !self.is_own(seat) && !is_sibling(seat))
@@ -158,15 +163,18 @@ impl NodeObservations {
 
     /// Returns what keeps this node from serving clients, or from voting if it had a seat.
     fn own_fault(&self) -> Option<NodeFault> {
-        if let Some(why) = &self.unready {
+        if let Some(why) = &self.unready_reason {
             return Some(NodeFault::Unready(why.clone()));
         }
-        if let Some(why) = &self.unfit {
+        if let Some(why) = &self.unfit_to_vote_reason {
             return Some(NodeFault::Unfit { why: why.clone() });
         }
 
         // A stall that is no halt of the whole chain means that this node has fallen behind.
-        let stall = self.stall.clone().filter(|_| self.chain_halt().is_none());
+        let stall = self
+            .chain_halt
+            .clone()
+            .filter(|_| self.chain_halt().is_none());
         stall.map(|stall| NodeFault::Behind {
             height: stall.last_block_height,
             seconds: stall.seconds_without_block,
@@ -178,7 +186,7 @@ impl NodeObservations {
         let own_seat_fault = self.seat.iter().filter_map(|seat| {
             let cause = match own_fault {
                 Some(fault) => fault.to_string(),
-                None if seat.voting == Some(false) => {
+                None if seat.has_voted_recently == Some(false) => {
                     "it has not started to vote in this epoch; its log says why".to_owned()
                 }
                 None => self.registry_objection(seat)?,
@@ -189,7 +197,7 @@ impl NodeObservations {
 
         let sibling_seats = self.owned_seats().filter(|seat| !self.is_own(seat));
         let sibling_faults = sibling_seats.filter_map(|seat| {
-            let is_silent = seat.voting == Some(false);
+            let is_silent = seat.has_voted_recently == Some(false);
             let silence = is_silent.then(|| "its votes do not arrive".to_owned());
             let cause = self.registry_objection(seat).or(silence)?;
             let node = seat.node_id.clone();
@@ -203,8 +211,12 @@ impl NodeObservations {
     /// that its votes are lost on their way.
     fn registry_objection(&self, seat: &ValidatorView) -> Option<String> {
         // Ignore a view from an earlier epoch: it shows a newly seated validator as not voting.
-        let registry = self.registry().filter(|view| view.epoch >= self.epoch)?;
-        let node = registry.node(&seat.node_id).filter(|node| !node.voting)?;
+        let registry = self
+            .registry()
+            .filter(|view| view.newest_epoch >= self.epoch)?;
+        let node = registry
+            .node(&seat.node_id)
+            .filter(|node| !node.is_voting)?;
 
         let detail = node.state_explanation.as_deref();
         Some(format!(
@@ -214,7 +226,7 @@ impl NodeObservations {
     }
 
     fn registry_fault(&self) -> Option<NodeFault> {
-        if let Some(cause) = &self.registry_failure {
+        if let Some(cause) = &self.registry_call_error {
             return Some(NodeFault::RegistryUnreachable {
                 cause: cause.clone(),
             });
@@ -227,13 +239,13 @@ impl NodeObservations {
     /// Returns why no spare could take over. Only the registry knows which nodes it would choose.
     fn spare_condition(&self) -> Option<HealthCondition> {
         let registry = self.registry()?;
-        let Some(owner) = &registry.owner else {
-            let own = registry.node(self.label.as_ref()?)?;
+        let Some(owner) = &registry.reporting_node_owner else {
+            let own = registry.node(self.node_id.as_ref()?)?;
             return (own.role != Role::Observer).then(|| NodeFault::NotEndorsed.raise());
         };
 
         let first_seat = self.owned_seats().next()?;
-        let is_missing = registry.spare_count == 0 && self.stall.is_none();
+        let is_missing = registry.owner_ready_spare_count == 0 && self.chain_halt.is_none();
 
         // While a member reboots one machine after the other, some spare is always missing. Only
         // the holder of the owner's first seat raises the alert, so that the alert's delay starts
@@ -247,7 +259,7 @@ impl NodeObservations {
     /// Returns a fault that names the other owners that do not vote, if the loss of one more owner
     /// could leave the rest without a supermajority of the seats.
     fn silent_members(&self) -> Option<NodeFault> {
-        let seats = &self.view.validators;
+        let seats = &self.chain_view.validators;
         let mut seats_by_owner: BTreeMap<&OwnerName, Vec<&ValidatorView>> = BTreeMap::new();
         for seat in seats {
             seats_by_owner
@@ -256,12 +268,16 @@ impl NodeObservations {
                 .push(seat);
         }
 
-        let (silent, present): (Vec<_>, Vec<_>) = seats_by_owner
-            .into_iter()
-            .partition(|(_, seats)| seats.iter().all(|seat| seat.voting == Some(false)));
+        let (silent, present): (Vec<_>, Vec<_>) =
+            seats_by_owner.into_iter().partition(|(_, seats)| {
+                seats
+                    .iter()
+                    .all(|seat| seat.has_voted_recently == Some(false))
+            });
 
         // The silence of this node's own owner has a condition of its own.
-        let is_own = |(owner, _): &(&OwnerName, _)| Some(*owner) == self.view.owner.as_ref();
+        let is_own =
+            |(owner, _): &(&OwnerName, _)| Some(*owner) == self.chain_view.node_owner.as_ref();
         if silent.is_empty() || silent.iter().any(is_own) {
             return None;
         }
@@ -279,7 +295,7 @@ impl NodeObservations {
     fn full_disks(&self) -> impl Iterator<Item = NodeFault> {
         self.registry()
             .into_iter()
-            .flat_map(|view| &view.nodes)
+            .flat_map(|view| &view.own_nodes)
             .filter(|node| node.is_disk_full)
             .map(|node| NodeFault::NodeDiskFull {
                 node: node.node_id.clone(),
@@ -296,22 +312,23 @@ impl NodeObservations {
                 });
 
         let certificate = self
-            .certificate_expiry
+            .due_tls_certificate_expiry
             .clone()
             .map(|time| NodeFault::CertificateDue { time });
 
-        let view = &self.view;
+        let view = &self.chain_view;
         let awaited_owner = view
-            .owner
+            .node_owner
             .as_ref()
             .filter(|owner| view.awaited_owners.contains(owner));
-        let approval = awaited_owner
-            .zip(view.proposal.as_ref())
-            .map(|(owner, proposal)| NodeFault::ApprovalNeeded {
-                owner: owner.clone(),
-                epoch: proposal.epoch,
-                change: proposal.change_description.clone(),
-            });
+        let approval =
+            awaited_owner
+                .zip(view.governance_proposal.as_ref())
+                .map(|(owner, proposal)| NodeFault::ApprovalNeeded {
+                    owner: owner.clone(),
+                    epoch: proposal.epoch,
+                    change: proposal.change_description.clone(),
+                });
 
         [low_disk, certificate, approval]
             .into_iter()

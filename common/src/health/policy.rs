@@ -90,7 +90,7 @@ impl AlertPolicy {
             code: notice.code,
             message: notice.message,
             data: notice.data,
-            node: None,
+            affected_node: None,
             severity: self.severity,
             alert_delay_s: self.alert_delay_s,
             fails_status_check_from: self.fails_status_check_from,

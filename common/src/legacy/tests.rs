@@ -11,9 +11,9 @@ fn signed() -> SignedRecord {
         kind: RecordKind::Recovery,
         predecessor_hash: Hash([1; 32]),
         members: Vec::new(),
-        base_height: Height(9),
+        starts_after_height: Height(9),
         expiry_height: None,
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     };
     record.with_signature(Signature([2; 64]))
@@ -24,7 +24,7 @@ fn records_and_proofs_decode_from_the_legacy_and_the_current_encoding() {
     let signed = signed();
     let legacy = borsh::to_vec(&(
         &signed.record,
-        signed.signature,
+        signed.authority_signature,
         &signed.draft_acknowledgements,
     ));
     for bytes in [legacy.unwrap(), borsh::to_vec(&signed).unwrap()] {
@@ -39,7 +39,7 @@ fn records_and_proofs_decode_from_the_legacy_and_the_current_encoding() {
 fn a_record_with_a_truncated_approval_is_not_mistaken_for_the_legacy_encoding() {
     let mut signed = signed();
     signed.approvals.push(Approval {
-        key: PublicKey([3; 32]),
+        signer_key: PublicKey([3; 32]),
         signature: Signature([4; 64]),
     });
     let bytes = borsh::to_vec(&signed).unwrap();
@@ -57,12 +57,12 @@ fn recovery_promises_decode_from_the_legacy_and_the_current_encoding() {
         .unwrap();
     let promised = met
         .promise(&Ballot {
-            registry_start: start,
-            attempt: 4,
+            opening_registry_run: start,
+            attempt_number: 4,
         })
         .unwrap();
     for promises in [PromisesToRegistry::default(), met, promised] {
-        let legacy = borsh::to_vec(&(promises.accepted_registry_start, promises.promised_ballot));
+        let legacy = borsh::to_vec(&(promises.accepted_registry_run, promises.promised_ballot));
         for bytes in [legacy.unwrap(), borsh::to_vec(&promises).unwrap()] {
             assert_eq!(decode_promises(&bytes).unwrap(), promises);
         }

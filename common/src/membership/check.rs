@@ -177,7 +177,7 @@ pub fn check_pending_record(
     signed: &SignedRecord,
 ) -> Result<(), PlannedRecordFault> {
     let record = &signed.record;
-    if !record.kind.is_planned() || record.handover.is_some() {
+    if !record.kind.is_planned() || record.lost_epoch_handover.is_some() {
         return Err(PlannedRecordFault::Kind(record.kind.clone()));
     }
 

@@ -125,7 +125,7 @@ fn is_motion_current(
 
     // The approvals of a motion cover neither the record's number nor its charter's epoch. The
     // authority could otherwise repeat an old motion, or revive an appointment of former owners.
-    let is_in_order = (governance_epoch..record.number).contains(&motion.amends.epoch);
+    let is_in_order = (governance_epoch..record.number).contains(&motion.amended_governance.epoch);
     let has_expected_charter_epoch = record.ownership.as_deref().is_some_and(|new| {
         new.charter.as_ref().is_none_or(|charter| {
             charter.last_share_change_epoch == expected_owners_since(owners, new, record.number)

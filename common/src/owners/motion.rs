@@ -35,16 +35,18 @@ pub const MOTION_LIFETIME: Duration = Duration::from_hours(30 * 24);
 )]
 pub struct Motion {
     /// The governance that the motion amends.
-    pub amends: GovernanceId,
+    #[serde(rename = "amends")]
+    pub amended_governance: GovernanceId,
     /// Hash of the shares and the charter's terms before the change. It keeps a node from showing
     /// an approver false old values, beside which the change would look harmless.
     #[serde(rename = "before")]
     pub old_terms_hash: Hash,
     /// The timestamp from which no block may carry the motion, in seconds since 1970.
-    pub expires_at: u64,
+    #[serde(rename = "expires_at")]
+    pub expires_at_unix_s: u64,
     /// Node keys that the motion bars, besides the validators of the owners that it removes.
     #[serde(rename = "bars", default, skip_serializing_if = "Vec::is_empty")]
-    pub keys_to_bar: Vec<PublicKey>,
+    pub node_keys_to_bar: Vec<PublicKey>,
 }
 
 impl Motion {
@@ -56,16 +58,16 @@ impl Motion {
         keys_to_bar: Vec<PublicKey>,
     ) -> Option<Self> {
         Some(Self {
-            amends: old.governance()?,
+            amended_governance: old.governance()?,
             old_terms_hash: terms_hash(old.ownership()?),
-            expires_at: head_timestamp.saturating_add(MOTION_LIFETIME.as_secs()),
-            keys_to_bar,
+            expires_at_unix_s: head_timestamp.saturating_add(MOTION_LIFETIME.as_secs()),
+            node_keys_to_bar: keys_to_bar,
         })
     }
 
     /// Returns whether a block with this timestamp is too late to carry the motion.
     pub fn has_expired_at(&self, timestamp: u64) -> bool {
-        timestamp >= self.expires_at && !mutant!(MotionNeverExpires)
+        timestamp >= self.expires_at_unix_s && !mutant!(MotionNeverExpires)
     }
 
     /// Returns whether the motion was made for these owners, with their present shares and charter.
@@ -103,7 +105,11 @@ impl Motion {
             .occupants()
             .map(|member| member.public_key)
             .filter(is_of_removed_owner);
-        let additions = self.keys_to_bar.iter().copied().chain(leaving_validators);
+        let additions = self
+            .node_keys_to_bar
+            .iter()
+            .copied()
+            .chain(leaving_validators);
 
         let old_keys = old.ownership().into_iter().flat_map(Ownership::barred);
         extend_barred_keys(old_keys.copied().collect(), additions, members)
@@ -151,12 +157,13 @@ pub(super) fn check_motion(
     record: &EpochRecord,
     motion: &Motion,
 ) -> Result<(), OwnerFault> {
-    let amends_governance = old.governance() == Some(motion.amends) || mutant!(MotionReplayed);
+    let amends_governance =
+        old.governance() == Some(motion.amended_governance) || mutant!(MotionReplayed);
     if !amends_governance || !old.ownership().is_some_and(|owners| motion.is_for(owners)) {
         return Err(OwnerFault::Governance);
     }
 
-    if motion.keys_to_bar.len() > MAX_BARRED {
+    if motion.node_keys_to_bar.len() > MAX_BARRED {
         return Err(OwnerFault::MotionBars);
     }
     if let Some(charter) = &new.charter

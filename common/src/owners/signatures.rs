@@ -23,7 +23,8 @@ pub struct Endorsement {
     #[serde(rename = "node")]
     pub node_key: PublicKey,
     /// ID of the node's data directory.
-    pub volume: VolumeId,
+    #[serde(rename = "volume")]
+    pub volume_id: VolumeId,
     /// The owner's signature over chain, node and volume.
     pub signature: Signature,
 }
@@ -41,14 +42,14 @@ impl Endorsement {
         Self {
             owner_key: owner.public(),
             node_key,
-            volume,
+            volume_id: volume,
             signature: owner.sign(&Self::signed_bytes(chain, &node_key, &volume)),
         }
     }
 
     /// Returns whether the signature is the owner's, for this chain.
     pub fn verify(&self, chain: &ChainRef) -> bool {
-        let bytes = Self::signed_bytes(chain, &self.node_key, &self.volume);
+        let bytes = Self::signed_bytes(chain, &self.node_key, &self.volume_id);
         self.owner_key.verify(&bytes, &self.signature)
     }
 }

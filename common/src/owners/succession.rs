@@ -233,7 +233,7 @@ fn is_entitled(
     let endorsement = Endorsement {
         owner_key: owner.key,
         node_key: member.public_key,
-        volume: member.volume_id,
+        volume_id: member.volume_id,
         signature,
     };
     let is_signed = endorsement.verify(chain) || mutant!(EndorsementUnchecked);

@@ -434,9 +434,9 @@ fn ownership_is_encoded_behind_a_reserved_tag_and_adds_no_bytes_when_absent() {
         &plain.kind,
         plain.predecessor_hash,
         &plain.members,
-        plain.base_height,
+        plain.starts_after_height,
         plain.expiry_height,
-        &plain.handover,
+        &plain.lost_epoch_handover,
     );
     assert_eq!(
         borsh::to_vec(&plain).unwrap(),

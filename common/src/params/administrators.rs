@@ -29,16 +29,18 @@ pub const MAX_ADMINISTRATORS: usize = 64;
 pub struct AdministratorChanges {
     /// Accounts that become administrators. At least one is required, so that the chain is never
     /// left without an administrator.
-    pub grant: Vec<AccountAddress>,
+    #[serde(rename = "grant")]
+    pub accounts_to_grant: Vec<AccountAddress>,
     /// Accounts that lose their role.
-    pub revoke: Vec<AccountAddress>,
+    #[serde(rename = "revoke")]
+    pub accounts_to_revoke: Vec<AccountAddress>,
 }
 
 impl AdministratorChanges {
     /// Checks that an administrator remains, and that the accounts are distinct and not too many.
     pub(super) fn check(&self) -> Result<(), ParamsFault> {
-        let accounts = [&self.grant[..], &self.revoke].concat();
-        if self.grant.is_empty() || accounts.contains(&AccountAddress::ZERO) {
+        let accounts = [&self.accounts_to_grant[..], &self.accounts_to_revoke].concat();
+        if self.accounts_to_grant.is_empty() || accounts.contains(&AccountAddress::ZERO) {
             return Err(ParamsFault::NoAdministrator);
         }
 
@@ -53,8 +55,11 @@ impl AdministratorChanges {
 /// Formats as the command line takes it: `0xNEW,-0xOLD`.
 impl fmt::Display for AdministratorChanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let granted = self.grant.iter().map(ToString::to_string);
-        let revoked = self.revoke.iter().map(|account| format!("-{account}"));
+        let granted = self.accounts_to_grant.iter().map(ToString::to_string);
+        let revoked = self
+            .accounts_to_revoke
+            .iter()
+            .map(|account| format!("-{account}"));
         f.write_str(&granted.chain(revoked).collect::<Vec<_>>().join(","))
     }
 }

@@ -261,9 +261,9 @@ impl GenesisOnlyParams {
 
         // No release before 0.7 can read a record that sets `oldest_release`. So an unset value
         // counts as 0.6, and a new value must be higher.
-        let oldest_release = before.oldest_release.unwrap_or(OldestRelease::V0_6);
+        let oldest_release = before.oldest_allowed_release.unwrap_or(OldestRelease::V0_6);
         if update
-            .oldest_release
+            .oldest_allowed_release
             .is_some_and(|new| new <= oldest_release)
         {
             return Err(ParamsFault::OldestReleaseNotHigher(oldest_release));
@@ -282,7 +282,9 @@ impl GenesisOnlyParams {
         let after = before.updated(update);
         self.check_intervals(&after)?;
         self.check_storable(&after)?;
-        if update.account_rules.is_some() && after.oldest_release < Some(OldestRelease::V0_7) {
+        if update.account_rules_contract.is_some()
+            && after.oldest_allowed_release < Some(OldestRelease::V0_7)
+        {
             return Err(ParamsFault::AccountRulesNeedRelease);
         }
 
@@ -362,7 +364,7 @@ impl GenesisOnlyParams {
         if let Err(slow) = check_execution_time(params, &self.timing) {
             warnings.push(ParamsWarning::SlowBlocks {
                 gas_limit: slow.gas_limit,
-                slowest_block_ms: slow.slowest_block_ms,
+                slowest_block_ms: slow.slowest_block_execution_ms,
                 round_execution_ms: slow.execution_time_per_round_ms,
                 gas_limit_max: slow.max_gas_limit_for_timeouts,
                 gas_limit_max_with_period: slow.max_gas_limit_with_period,

@@ -27,7 +27,7 @@ enum EncodedParamsChange {
         Option<u64>,
         Option<AdministratorChanges>,
     ),
-    /// Version 5: appends the same fields, `short_signatures` and `oldest_release`.
+    /// Version 5: appends the same fields, `short_signatures` and `oldest_allowed_release`.
     SetWithOldestRelease(
         Box<ParamsRequest>,
         Option<u64>,
@@ -35,7 +35,7 @@ enum EncodedParamsChange {
         bool,
         OldestRelease,
     ),
-    /// Version 5 too: appends the same fields, and `account_rules`.
+    /// Version 5 too: appends the same fields, and `account_rules_contract`.
     SetWithAccountRules(
         Box<ParamsRequest>,
         Option<u64>,
@@ -52,9 +52,9 @@ impl EncodedParamsChange {
         let multiple = request.new_values.max_base_fee_multiple;
         let administrators = request.new_values.administrator_changes.clone();
         let short_signatures = request.new_values.enables_short_form_signing;
-        let release = request.new_values.oldest_release;
+        let release = request.new_values.oldest_allowed_release;
 
-        if let Some(contract) = request.new_values.account_rules {
+        if let Some(contract) = request.new_values.account_rules_contract {
             Self::SetWithAccountRules(
                 request,
                 multiple,
@@ -121,7 +121,7 @@ impl BorshDeserialize for ParamsChange {
                 request.new_values.max_base_fee_multiple = multiple;
                 request.new_values.administrator_changes = administrators;
                 request.new_values.enables_short_form_signing = short_signatures;
-                request.new_values.oldest_release = Some(release);
+                request.new_values.oldest_allowed_release = Some(release);
                 Self::Set(request)
             }
             EncodedParamsChange::SetWithAccountRules(
@@ -135,8 +135,8 @@ impl BorshDeserialize for ParamsChange {
                 request.new_values.max_base_fee_multiple = multiple;
                 request.new_values.administrator_changes = administrators;
                 request.new_values.enables_short_form_signing = short_signatures;
-                request.new_values.oldest_release = release;
-                request.new_values.account_rules = Some(contract);
+                request.new_values.oldest_allowed_release = release;
+                request.new_values.account_rules_contract = Some(contract);
                 Self::Set(request)
             }
         })

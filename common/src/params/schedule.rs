@@ -52,12 +52,14 @@ impl ParamsChange {
     /// Returns the [`PARAMS_VERSION`](super::PARAMS_VERSION) that a node needs to read the record.
     pub fn version(&self) -> u32 {
         let new_values = self.request().map(|request| &request.new_values);
-        if let Some(release) = new_values.and_then(|values| values.oldest_release) {
+        if let Some(release) = new_values.and_then(|values| values.oldest_allowed_release) {
             return release.params_version();
         }
 
         match new_values {
-            Some(values) if values.account_rules.is_some() => OldestRelease::V0_7.params_version(),
+            Some(values) if values.account_rules_contract.is_some() => {
+                OldestRelease::V0_7.params_version()
+            }
             Some(values) if values.enables_short_form_signing => SHORT_FORM_VERSION,
             Some(values) if values.administrator_changes.is_some() => 3,
             Some(values) if values.max_base_fee_multiple.is_some() => 2,
@@ -110,7 +112,8 @@ pub struct ScheduledParams {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ParamsSchedule {
     /// The parameters that apply below the height of `next`, or at every height if it is absent.
-    pub in_force: ChainParams,
+    #[serde(rename = "in_force")]
+    pub params_before_scheduled_change: ChainParams,
     /// The parameters that were scheduled last. Their height may already have been reached.
     #[serde(rename = "next", default, skip_serializing_if = "Option::is_none")]
     pub scheduled_params: Option<ScheduledParams>,
@@ -119,7 +122,7 @@ pub struct ParamsSchedule {
 impl From<ChainParams> for ParamsSchedule {
     fn from(in_force: ChainParams) -> Self {
         Self {
-            in_force,
+            params_before_scheduled_change: in_force,
             scheduled_params: None,
         }
     }
@@ -130,21 +133,21 @@ impl ParamsSchedule {
     pub fn at(&self, height: Height) -> ChainParams {
         match self.scheduled_params {
             Some(next) if next.activation_height <= height => next.params,
-            _ => self.in_force,
+            _ => self.params_before_scheduled_change,
         }
     }
 
     /// Returns the parameters that apply once the scheduled change, if any, has taken effect.
     pub fn newest(&self) -> ChainParams {
         self.scheduled_params
-            .map_or(self.in_force, |next| next.params)
+            .map_or(self.params_before_scheduled_change, |next| next.params)
     }
 
     /// Returns the schedule as of a height: values scheduled at or below it move to `in_force`.
     #[must_use]
     pub fn as_of(&self, height: Height) -> Self {
         Self {
-            in_force: self.at(height),
+            params_before_scheduled_change: self.at(height),
             scheduled_params: self
                 .scheduled_params
                 .filter(|next| next.activation_height > height),
@@ -155,10 +158,13 @@ impl ParamsSchedule {
     /// a parameter that needs an approval, and [`ParamsChange::Cancel`] otherwise.
     pub fn cancellation(&self) -> ParamsChange {
         let scheduled = self.newest();
-        let needed_approval = scheduled.fee_recipient != self.in_force.fee_recipient
-            || scheduled.block_reward != self.in_force.block_reward
-            || scheduled.account_rules != self.in_force.account_rules
-            || scheduled.requires_account_roles != self.in_force.requires_account_roles;
+        let needed_approval = scheduled.fee_recipient
+            != self.params_before_scheduled_change.fee_recipient
+            || scheduled.block_reward != self.params_before_scheduled_change.block_reward
+            || scheduled.account_rules_contract
+                != self.params_before_scheduled_change.account_rules_contract
+            || scheduled.requires_account_roles
+                != self.params_before_scheduled_change.requires_account_roles;
         if needed_approval {
             ParamsChange::Revoke
         } else {
@@ -191,10 +197,12 @@ impl ParamsSchedule {
                     return Err(ParamsFault::Passed(first_height));
                 }
 
-                fixed.check(&current.in_force, &request.new_values)?;
+                fixed.check(&current.params_before_scheduled_change, &request.new_values)?;
 
                 let names_height = request.activation_height.is_some();
-                if names_height && change.replaces_administrators(&current.in_force) {
+                if names_height
+                    && change.replaces_administrators(&current.params_before_scheduled_change)
+                {
                     return Err(ParamsFault::AdministratorsLater);
                 }
                 // The switch to short signatures may not be scheduled for a later height. It could
@@ -204,7 +212,7 @@ impl ParamsSchedule {
                     return Err(ParamsFault::ShortSignaturesLater);
                 }
                 // An older release already stops at the record, so a later height would mislead.
-                if names_height && request.new_values.oldest_release.is_some() {
+                if names_height && request.new_values.oldest_allowed_release.is_some() {
                     return Err(ParamsFault::OldestReleaseLater);
                 }
             }
@@ -232,13 +240,15 @@ impl ParamsSchedule {
     pub fn with_change_unchecked(&self, change: &ParamsChange, height: Height) -> Self {
         match change {
             ParamsChange::Set(request) => Self {
-                in_force: self.newest(),
+                params_before_scheduled_change: self.newest(),
                 scheduled_params: Some(ScheduledParams {
                     activation_height: request.activation_height.unwrap_or(height.next()),
                     params: self.newest().updated(&request.new_values),
                 }),
             },
-            ParamsChange::Cancel | ParamsChange::Revoke => self.in_force.into(),
+            ParamsChange::Cancel | ParamsChange::Revoke => {
+                self.params_before_scheduled_change.into()
+            }
             ParamsChange::Withdraw => *self,
         }
     }

@@ -315,7 +315,7 @@ fn require_survivors(
         // count.
         let is_member_on_own_volume = set
             .member(&statement.author)
-            .is_some_and(|member| member.volume_id == statement.volume);
+            .is_some_and(|member| member.volume_id == statement.volume_id);
         if is_member_on_own_volume && statement.sealed_epoch >= epoch {
             survivors.insert(statement.author);
         }

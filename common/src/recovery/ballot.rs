@@ -77,13 +77,18 @@ pub struct RegistryStart {
 pub struct Ballot {
     /// The start of the registry that opened the ballot.
     #[serde(rename = "start")]
-    pub registry_start: RegistryStart,
+    pub opening_registry_run: RegistryStart,
     /// Number of the attempt within that start, from 1.
-    pub attempt: u64,
+    #[serde(rename = "attempt")]
+    pub attempt_number: u64,
 }
 
 impl fmt::Display for Ballot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.registry_start.start_number, self.attempt)
+        write!(
+            f,
+            "{}.{}",
+            self.opening_registry_run.start_number, self.attempt_number
+        )
     }
 }

@@ -60,7 +60,8 @@ pub fn max_recovery_message_bytes(n: usize) -> usize {
 #[schema(as = Acknowledgement)]
 pub struct DraftAcknowledgement {
     /// The key of the node that staged the draft.
-    pub member: PublicKey,
+    #[serde(rename = "member")]
+    pub member_key: PublicKey,
     /// The ballot of the directive that the node followed.
     pub ballot: Ballot,
     /// The node's signature over chain, ballot and hash of the draft.
@@ -75,7 +76,7 @@ impl DraftAcknowledgement {
     /// Signs that the draft with this hash ([`EpochRecord::hash`]) is staged.
     pub fn new(chain: &ChainRef, ballot: Ballot, draft: &Hash, key: &KeyPair) -> Self {
         Self {
-            member: key.public(),
+            member_key: key.public(),
             ballot,
             signature: key.sign(&Self::signed_bytes(chain, &ballot, draft)),
         }
@@ -84,7 +85,7 @@ impl DraftAcknowledgement {
     /// Returns whether the signature is the member's.
     pub fn verify(&self, chain: &ChainRef, draft: &Hash) -> bool {
         let bytes = Self::signed_bytes(chain, &self.ballot, draft);
-        self.member.verify(&bytes, &self.signature)
+        self.member_key.verify(&bytes, &self.signature)
     }
 }
 
@@ -188,7 +189,7 @@ pub fn check_draft(
     use RecoveryDraftError::Contradiction;
 
     let handover = draft
-        .handover
+        .lost_epoch_handover
         .as_deref()
         .ok_or(RecoveryDraftError::NoHandover)?;
     let is_recovery = matches!(draft.kind, RecordKind::Recovery | RecordKind::Forced);
@@ -226,7 +227,7 @@ pub fn check_draft(
         return Err(Contradiction("it does not succeed the epoch that was lost"));
     }
 
-    let draft_base = (draft.base_height, handover.base_block_hash);
+    let draft_base = (draft.starts_after_height, handover.base_block_hash);
     if draft_base != assessment.base()
         || handover.finalizes_locked_base_block != assessment.lock_on_adopted_block.is_some()
     {
@@ -281,7 +282,7 @@ pub fn check_acknowledgements(
 ) -> Result<(), RecoveryDraftError> {
     let handover = signed
         .record
-        .handover
+        .lost_epoch_handover
         .as_deref()
         .ok_or(RecoveryDraftError::NoHandover)?;
     let new_set = ValidatorSet::new(chain, &signed.record, old_set.rule());
@@ -300,9 +301,9 @@ pub fn check_acknowledgements(
             return Err(AcknowledgementFault::MixedBallots.into());
         }
         if !acknowledgement.verify(chain, &draft_hash) {
-            return Err(AcknowledgementFault::Signature(acknowledgement.member).into());
+            return Err(AcknowledgementFault::Signature(acknowledgement.member_key).into());
         }
-        signers.insert(&acknowledgement.member);
+        signers.insert(&acknowledgement.member_key);
     }
 
     let signers_in = |set: &ValidatorSet| signers.iter().filter(|key| set.contains(key)).count();
@@ -334,7 +335,7 @@ pub fn voters_of_adopted_block<'a>(
     sets: &'a ValidatorSets,
     record: &EpochRecord,
 ) -> Option<&'a ValidatorSet> {
-    let handover = record.handover.as_deref()?;
+    let handover = record.lost_epoch_handover.as_deref()?;
     if !handover.finalizes_locked_base_block {
         return None;
     }
@@ -365,7 +366,7 @@ pub fn count_acknowledgements(
         signed
             .draft_acknowledgements
             .iter()
-            .find(|acknowledgement| acknowledgement.member == member.public_key)
+            .find(|acknowledgement| acknowledgement.member_key == member.public_key)
     });
     first_acknowledgements
         .filter(|acknowledgement| acknowledgement.verify(chain, &draft_hash))

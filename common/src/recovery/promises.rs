@@ -88,13 +88,13 @@ fn check_counter_step(number: u64, last: u64) -> Result<(), PromiseRefusal> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct PromisesToRegistry {
     /// The latest registry start that the node has accepted.
-    pub accepted_registry_start: Option<RegistryStart>,
+    pub accepted_registry_run: Option<RegistryStart>,
     /// Generation of the authority under which the node accepted that start.
     pub authority_generation: u64,
     /// The highest ballot that the node has answered.
     pub promised_ballot: Option<Ballot>,
     /// Set while these promises rest on an appointment that may lapse. Holds that appointment, and
-    /// the earlier values of `accepted_registry_start` and `generation`, which are restored if it lapses.
+    /// the earlier values of `accepted_registry_run` and `generation`, which are restored if it lapses.
     #[borsh(serialize_with = "write_tail", deserialize_with = "read_tail")]
     pub provisional_appointment: Option<(AppointmentNotYetOnChain, (Option<RegistryStart>, u64))>,
 }
@@ -111,7 +111,7 @@ impl PromisesToRegistry {
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
         let last_counter = self
-            .accepted_registry_start
+            .accepted_registry_run
             .map_or(0, |start| start.start_number);
         self.accept_current_start(last_counter, starts, take_over)
     }
@@ -127,7 +127,7 @@ impl PromisesToRegistry {
 
         if appointment.has_lapsed(validators, certified_epoch) {
             Self {
-                accepted_registry_start: earlier_start,
+                accepted_registry_run: earlier_start,
                 authority_generation: earlier_generation,
                 ..Self::default()
             }
@@ -153,7 +153,7 @@ impl PromisesToRegistry {
         take_over: bool,
     ) -> Result<Self, PromiseRefusal> {
         let is_same_store = self
-            .accepted_registry_start
+            .accepted_registry_run
             .is_none_or(|start| starts.contains(&start));
         let replaces_store = take_over && !is_same_store;
         let is_newly_appointed = mandate.authority_generation > self.authority_generation;
@@ -189,7 +189,7 @@ impl PromisesToRegistry {
         // that case, remember the last run and generation that the node accepted for good.
         let fallback = match self.provisional_appointment {
             Some((_, earlier_fallback)) => earlier_fallback,
-            None => (self.accepted_registry_start, self.authority_generation),
+            None => (self.accepted_registry_run, self.authority_generation),
         };
         let provisional = mandate
             .appointment_not_yet_on_chain
@@ -218,7 +218,7 @@ impl PromisesToRegistry {
         // A store lists every run of its registry. If the run that this node last accepted is
         // missing, the store is an old copy or another store altogether. The node obeys such a
         // registry only if the operator has ordered a takeover.
-        if let Some(accepted_start) = self.accepted_registry_start
+        if let Some(accepted_start) = self.accepted_registry_run
             && !take_over
             && !starts.contains(&accepted_start)
         {
@@ -226,7 +226,7 @@ impl PromisesToRegistry {
         }
 
         Ok(Self {
-            accepted_registry_start: Some(*current_start),
+            accepted_registry_run: Some(*current_start),
             ..self
         })
     }
@@ -237,17 +237,19 @@ impl PromisesToRegistry {
     /// # Errors
     /// When the ballot is of another start, too far ahead, or below the promised one.
     pub fn check(&self, ballot: &Ballot) -> Result<(), PromiseRefusal> {
-        if self.accepted_registry_start != Some(ballot.registry_start) {
+        if self.accepted_registry_run != Some(ballot.opening_registry_run) {
             return Err(PromiseRefusal::OtherStart(*ballot));
         }
 
         // Each run of the registry counts its attempts from the beginning, so a ballot that was
         // promised to another run says nothing about how high this number may be.
         let last_attempt = match self.promised_ballot {
-            Some(promised) if promised.registry_start == ballot.registry_start => promised.attempt,
+            Some(promised) if promised.opening_registry_run == ballot.opening_registry_run => {
+                promised.attempt_number
+            }
             _ => 0,
         };
-        check_counter_step(ballot.attempt, last_attempt)?;
+        check_counter_step(ballot.attempt_number, last_attempt)?;
 
         if let Some(promised) = self.promised_ballot
             && *ballot < promised
@@ -294,8 +296,8 @@ mod tests {
 
     fn ballot(start: RegistryStart, attempt: u64) -> Ballot {
         Ballot {
-            registry_start: start,
-            attempt,
+            opening_registry_run: start,
+            attempt_number: attempt,
         }
     }
 
@@ -309,7 +311,7 @@ mod tests {
         let met = |promises: PromisesToRegistry, starts: &[RegistryStart], take_over| {
             promises
                 .accept_registry(starts, take_over)
-                .map(|p| p.accepted_registry_start)
+                .map(|p| p.accepted_registry_run)
         };
         assert_eq!(met(none, &[a], false), Ok(Some(a)));
         let after_a = none.accept_registry(&[a], false).unwrap();
@@ -384,7 +386,7 @@ mod tests {
                 .accept_registry_with_offline_keys(mandate(1), &[above], true)
                 .unwrap();
             assert_eq!(
-                (met.accepted_registry_start, met.authority_generation),
+                (met.accepted_registry_run, met.authority_generation),
                 (Some(above), 1)
             );
         }
@@ -398,7 +400,7 @@ mod tests {
             .unwrap();
         assert_eq!(
             met.accept_registry(&[a, far], false)
-                .map(|p| p.accepted_registry_start),
+                .map(|p| p.accepted_registry_run),
             Ok(Some(far))
         );
         for counter in [6 + MAX_COUNTER_STEP, u64::MAX] {

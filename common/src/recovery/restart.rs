@@ -94,12 +94,12 @@ pub fn restart_record(
         kind: RecordKind::Restart,
         predecessor_hash: predecessor.record_hash(),
         members,
-        base_height,
+        starts_after_height: base_height,
         expiry_height: None,
-        handover: Some(Box::new(EpochHandover {
+        lost_epoch_handover: Some(Box::new(EpochHandover {
             ballot: Ballot {
-                registry_start: start,
-                attempt: 0,
+                opening_registry_run: start,
+                attempt_number: 0,
             },
             seal_statements: Vec::new(),
             base_block_hash: base,
@@ -123,7 +123,11 @@ pub fn check_restart(
     let names_only_base = |handover: &EpochHandover| {
         handover.seal_statements.is_empty() && !handover.finalizes_locked_base_block
     };
-    if !record.handover.as_deref().is_some_and(names_only_base) {
+    if !record
+        .lost_epoch_handover
+        .as_deref()
+        .is_some_and(names_only_base)
+    {
         return Err(ChainRestartFault::Handover);
     }
 

@@ -18,16 +18,16 @@ use crate::{
 const KEY: PublicKey = PublicKey([0xff; 32]);
 const SIGNATURE: Signature = Signature([0xff; 64]);
 const APPROVAL: Approval = Approval {
-    key: KEY,
+    signer_key: KEY,
     signature: SIGNATURE,
 };
 const HASH: Hash = Hash([0xff; 32]);
 const BALLOT: Ballot = Ballot {
-    registry_start: RegistryStart {
+    opening_registry_run: RegistryStart {
         start_number: u64::MAX,
         id: StartId([0xff; 16]),
     },
-    attempt: u64::MAX,
+    attempt_number: u64::MAX,
 };
 
 fn vote(block: Option<Hash>) -> SignedVote {
@@ -52,7 +52,7 @@ fn statement(n: usize, seen: Option<Hash>) -> SignedSealStatement {
     let signatures = vec![(KEY, SIGNATURE); n];
     let statement = SealStatement {
         author: KEY,
-        volume: VolumeId([0xff; 16]),
+        volume_id: VolumeId([0xff; 16]),
         sealed_epoch: epoch,
         ballot: BALLOT,
         head_height: height,
@@ -97,9 +97,9 @@ fn draft(n: usize, statements: usize, seen: Option<Hash>) -> EpochRecord {
         kind: RecordKind::Recovery,
         predecessor_hash: HASH,
         members: vec![member; n],
-        base_height: Height(MAX_HEIGHT),
+        starts_after_height: Height(MAX_HEIGHT),
         expiry_height: None,
-        handover: Some(Box::new(EpochHandover {
+        lost_epoch_handover: Some(Box::new(EpochHandover {
             ballot: BALLOT,
             seal_statements: vec![statement(n, seen); statements],
             base_block_hash: HASH,
@@ -137,15 +137,15 @@ fn the_largest_draft_yields_a_record_and_a_control_answer_within_their_size_limi
             let statements = (1..=n).take_while(fits).count();
             let draft = draft(n, statements, seen);
             let acknowledgement = DraftAcknowledgement {
-                member: KEY,
+                member_key: KEY,
                 ballot: BALLOT,
                 signature: SIGNATURE,
             };
             let record = SignedRecord {
                 record: draft.clone(),
-                signature: SIGNATURE,
+                authority_signature: SIGNATURE,
                 draft_acknowledgements: vec![acknowledgement.clone(); 2 * n],
-                appointment: Some(Box::new(Appointment {
+                authority_appointment: Some(Box::new(Appointment {
                     authority_generation: u64::MAX,
                     authority_key: KEY,
                     approvals: vec![APPROVAL; MAX_OFFLINE_KEYS],
@@ -156,7 +156,7 @@ fn the_largest_draft_yields_a_record_and_a_control_answer_within_their_size_limi
             let length = json_length(&record);
             assert!(length < 3 * record.size(), "{n}: {length}");
             let mut planned = record.clone();
-            planned.record.handover = None;
+            planned.record.lost_epoch_handover = None;
             planned.draft_acknowledgements.clear();
             planned.approvals = vec![APPROVAL; 2 * n + MAX_OFFLINE_KEYS];
             let answer = ControlAnswer {
@@ -165,7 +165,7 @@ fn the_largest_draft_yields_a_record_and_a_control_answer_within_their_size_limi
                 refusal: Some(Notice::new("c", "x".repeat(1 << 10))),
                 recovery_answer: Some(Box::new(RecoveryAnswer {
                     authority_generation: u64::MAX,
-                    newest_registry_start: Some(BALLOT.registry_start),
+                    newest_registry_start: Some(BALLOT.opening_registry_run),
                     promised_ballot: Some(BALLOT),
                     sealed_epoch: Some(Epoch(MAX_HEIGHT)),
                     staged_draft: Some(StagedRecoveryDraft {
@@ -192,7 +192,7 @@ fn the_size_estimate_of_a_recovery_directive_is_a_close_upper_bound() {
     use crate::registry_api::{Directive, SignedDirective};
     for n in [1, 4, 7, 21, 52] {
         let acknowledgement = DraftAcknowledgement {
-            member: KEY,
+            member_key: KEY,
             ballot: BALLOT,
             signature: SIGNATURE,
         };

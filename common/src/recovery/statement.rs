@@ -55,7 +55,8 @@ pub struct SealStatement {
     /// Author of the statement.
     pub author: PublicKey,
     /// ID of the author's data directory.
-    pub volume: VolumeId,
+    #[serde(rename = "volume")]
+    pub volume_id: VolumeId,
     /// The author no longer votes in this epoch or in any earlier one.
     #[serde(rename = "sealed")]
     pub sealed_epoch: Epoch,

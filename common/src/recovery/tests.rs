@@ -55,8 +55,8 @@ fn ballot(attempt: u64) -> Ballot {
         id: StartId([1; 16]),
     };
     Ballot {
-        registry_start: start,
-        attempt,
+        opening_registry_run: start,
+        attempt_number: attempt,
     }
 }
 
@@ -114,7 +114,7 @@ fn commit(voters: &[u8]) -> CommitCertificate {
 fn statement(seed: u8, lock: Option<SealStatementLock>) -> SealStatement {
     SealStatement {
         author: key(seed).public(),
-        volume: VolumeId([seed; 16]),
+        volume_id: VolumeId([seed; 16]),
         sealed_epoch: Epoch(0),
         ballot: ballot(1),
         head_height: H,
@@ -186,7 +186,7 @@ fn duplicate_reports_and_those_of_wiped_rolled_back_or_non_member_nodes_add_no_s
     let twice = [statement(1, None), statement(1, None)];
     assert_eq!(judged(&twice, &sets), too_few(1), "one author twice");
     let mut wiped = statement(2, None);
-    wiped.volume = VolumeId([99; 16]);
+    wiped.volume_id = VolumeId([99; 16]);
     assert_eq!(judged(&[statement(1, None), wiped], &sets), too_few(1));
     assert_eq!(
         judged(&[statement(1, None), statement(5, None)], &sets),
@@ -360,8 +360,8 @@ fn draft(seeds: &[u8], adopted: Option<SealStatementLock>) -> EpochRecord {
     EpochRecord {
         kind: RecordKind::Recovery,
         predecessor_hash: sets(4)[&Epoch(0)].record_hash(),
-        base_height: base.0,
-        handover: Some(Box::new(EpochHandover {
+        starts_after_height: base.0,
+        lost_epoch_handover: Some(Box::new(EpochHandover {
             ballot: ballot(1),
             seal_statements: [1, 2]
                 .iter()
@@ -397,9 +397,15 @@ fn a_recovery_draft_is_accepted_only_if_it_follows_from_the_survivors_statements
     };
     change(|draft| draft.predecessor_hash = Hash([1; 32]));
     change(|draft| draft.number = Epoch(0));
-    change(|draft| draft.base_height = H);
-    change(|draft| draft.handover.as_mut().unwrap().base_block_hash = B);
-    change(|draft| draft.handover.as_mut().unwrap().finalizes_locked_base_block = false);
+    change(|draft| draft.starts_after_height = H);
+    change(|draft| draft.lost_epoch_handover.as_mut().unwrap().base_block_hash = B);
+    change(|draft| {
+        draft
+            .lost_epoch_handover
+            .as_mut()
+            .unwrap()
+            .finalizes_locked_base_block = false;
+    });
     for draft in &wrong {
         let refused = check(draft);
         assert!(
@@ -408,7 +414,12 @@ fn a_recovery_draft_is_accepted_only_if_it_follows_from_the_survivors_statements
         );
     }
     let mut alone = good.clone();
-    alone.handover.as_mut().unwrap().seal_statements.pop();
+    alone
+        .lost_epoch_handover
+        .as_mut()
+        .unwrap()
+        .seal_statements
+        .pop();
     assert!(matches!(
         check(&alone),
         Err(RecoveryDraftError::Obstacle(_))
@@ -417,7 +428,7 @@ fn a_recovery_draft_is_accepted_only_if_it_follows_from_the_survivors_statements
     planned.kind = RecordKind::Planned;
     assert_eq!(check(&planned), Err(RecoveryDraftError::NoHandover));
     let mut forged = good;
-    forged.handover.as_mut().unwrap().seal_statements[0]
+    forged.lost_epoch_handover.as_mut().unwrap().seal_statements[0]
         .statement
         .head_height = Height(3);
     assert!(matches!(
@@ -469,11 +480,11 @@ fn a_recovery_record_must_be_acknowledged_by_a_quorum_of_new_validators_and_enou
 #[test]
 fn ballots_are_ordered_by_registry_run_and_then_by_attempt() {
     let of = |counter, id, attempt| Ballot {
-        registry_start: RegistryStart {
+        opening_registry_run: RegistryStart {
             start_number: counter,
             id: StartId([id; 16]),
         },
-        attempt,
+        attempt_number: attempt,
     };
     let order = [
         of(1, 9, 9),

@@ -260,7 +260,7 @@ fn check_form_and_signature(
     signed: &SignedRecord,
 ) -> Result<(), MalformedRecord> {
     let record = &signed.record;
-    if !record.kind.takes_effect_between_blocks() || record.handover.is_none() {
+    if !record.kind.takes_effect_between_blocks() || record.lost_epoch_handover.is_none() {
         return Err(MalformedRecord::Kind(record.kind.clone()));
     }
 
@@ -318,7 +318,7 @@ fn validate<L: AdoptedBlockExecution>(
     ledger: &L,
 ) -> Result<ValidatedRecord<L::Executed>, RecordValidationError<L::Error>> {
     let record = subject.record;
-    let handover = match record.handover.as_deref() {
+    let handover = match record.lost_epoch_handover.as_deref() {
         Some(handover) if record.kind.takes_effect_between_blocks() => handover,
         _ => return Err(InvalidRecord::WrongKind.into()),
     };
@@ -339,7 +339,7 @@ fn validate<L: AdoptedBlockExecution>(
 
     // The record takes effect above its base block. That must be either the head, or the next
     // block, which the recovery adopts (makes final) and which must therefore be executed first.
-    let base = record.base_height;
+    let base = record.starts_after_height;
     let (executed_block, planned_set) = if base <= view.head_height {
         check_base_is_head(view, subject, handover, ledger)?;
         (None, None)
@@ -464,7 +464,7 @@ fn validate_restart(
     );
     check_restart(view.chain, view.authorities, signed).map_err(InvalidRecord::from)?;
 
-    let base = record.base_height;
+    let base = record.starts_after_height;
     let head = view.head_height;
     if base > head {
         return Err(RecordRejection::ChainBehind {
@@ -556,7 +556,7 @@ fn check_base_is_head<L: AdoptedBlockExecution>(
     handover: &EpochHandover,
     ledger: &L,
 ) -> Result<(), RecordRejection> {
-    let base = subject.record.base_height;
+    let base = subject.record.starts_after_height;
     let Some(conflict) = find_conflict(view, base, handover) else {
         return Ok(());
     };

@@ -40,7 +40,8 @@ pub struct SnapshotReadTicket {
     pub readable_node_key: PublicKey,
     /// Time of signing, in milliseconds since 1970. A node accepts only recent tickets, and only
     /// one ticket with each timestamp.
-    pub issued_ms: u64,
+    #[serde(rename = "issued_ms")]
+    pub issued_at_unix_ms: u64,
     /// Whether the snapshot includes the older blocks as well as the state.
     #[serde(rename = "blocks")]
     pub includes_old_blocks: bool,
@@ -48,7 +49,8 @@ pub struct SnapshotReadTicket {
     #[serde(rename = "cpu_percent")]
     pub max_cpu_percent: u8,
     /// The appointment of the authority key that signed, unless the genesis names that key.
-    pub appointment: Option<Box<Appointment>>,
+    #[serde(rename = "appointment")]
+    pub authority_appointment: Option<Box<Appointment>>,
     /// The authority's signature.
     pub signature: Signature,
 }
@@ -57,7 +59,7 @@ impl SnapshotReadTicket {
     /// Returns the bytes that the authority signs.
     pub fn sign_bytes(&self) -> Vec<u8> {
         let terms = (
-            self.issued_ms,
+            self.issued_at_unix_ms,
             self.includes_old_blocks,
             self.max_cpu_percent,
         );
@@ -76,7 +78,8 @@ pub struct BackupSource {
     /// Whether the node is a validator.
     pub is_validator: bool,
     /// The node holds every block from this height up to its head; 1 for the whole chain.
-    pub oldest_block: Height,
+    #[serde(rename = "oldest_block")]
+    pub oldest_held_block: Height,
 }
 
 /// Body of `POST /backup/registry`, which returns an encrypted backup of the registry.
@@ -95,7 +98,8 @@ pub struct BackupSummary {
     /// Root of that state.
     pub state_root: Hash,
     /// Whether the backup leaves out the older blocks.
-    pub state_only: bool,
+    #[serde(rename = "state_only")]
+    pub is_state_only: bool,
     /// The node from which the chain was read.
     #[serde(rename = "source")]
     pub source_node: NodeId,
@@ -125,7 +129,8 @@ pub struct BackupFailure {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupStatus {
     /// When the backup was started, RFC 3339.
-    pub time: String,
+    #[serde(rename = "time")]
+    pub started_at: String,
     /// What the backup holds.
     #[serde(flatten)]
     pub summary: BackupSummary,
@@ -156,7 +161,8 @@ pub struct ArchiverReport {
         skip_serializing_if = "Option::is_none",
         deserialize_with = "crate::text::read_option"
     )]
-    pub failure: Option<String>,
+    #[serde(rename = "failure")]
+    pub current_error: Option<String>,
     /// How far the archive reaches, as the archiver found by reading it. If this is present, the
     /// registry ignores all other fields except `archive` and `growing_timeline`.
     #[serde(rename = "found", default, skip_serializing_if = "Option::is_none")]
@@ -168,8 +174,12 @@ pub struct ArchiverReport {
     #[serde(rename = "lost_from", default, skip_serializing_if = "Option::is_none")]
     pub first_unrestorable_block: Option<Height>,
     /// The archive holds every block from this height up to `archived`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub oldest_block: Option<Height>,
+    #[serde(
+        rename = "oldest_block",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub oldest_archived_block: Option<Height>,
     /// Result of the last scrub, the periodic check of the archive for corruption.
     #[serde(rename = "verified", default, skip_serializing_if = "Option::is_none")]
     pub last_verified_block: Option<VerifiedArchiveBlock>,
@@ -218,10 +228,12 @@ pub struct VerifiedArchiveBlock {
 #[schema(as = ArchiveEnd)]
 pub struct BackupArchiveEnd {
     /// The epoch with which the timeline of `certificate` begins.
-    pub timeline: Epoch,
+    #[serde(rename = "timeline")]
+    pub certificate_timeline_start_epoch: Epoch,
     /// The last commit certificate up to the registry's epoch, or else the first one after that
     /// epoch; `null` if the archive has none.
-    pub certificate: Option<CommitCertificate>,
+    #[serde(rename = "certificate")]
+    pub certificate_nearest_registry_epoch: Option<CommitCertificate>,
     /// The highest position of the chain that the archiver has read from a decrypted object, on any
     /// timeline that is not disowned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -280,8 +292,12 @@ pub struct ArchiveStatus {
     pub newest_restorable_height: Option<Height>,
     /// A restore brings back every block from this height on. A new archive fills in older blocks
     /// after its first base snapshot. Absent if the archiver's release is older than 0.6.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub oldest_block: Option<Height>,
+    #[serde(
+        rename = "oldest_block",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub oldest_restorable_height: Option<Height>,
     /// Time since the archive was last known to hold every block.
     pub lag_seconds: u64,
     /// Result of the last scrub, the periodic check of the archive for corruption. Absent before
@@ -302,5 +318,6 @@ pub struct ArchiveStatus {
         skip_serializing_if = "Option::is_none",
         deserialize_with = "crate::text::read_option"
     )]
-    pub failure: Option<String>,
+    #[serde(rename = "failure")]
+    pub current_error: Option<String>,
 }

@@ -30,22 +30,22 @@ pub struct ChainView {
     #[serde(rename = "timestamp")]
     pub head_timestamp: u64,
     /// The owner whose seat the node holds, or who has endorsed it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub owner: Option<OwnerName>,
+    #[serde(rename = "owner", default, skip_serializing_if = "Option::is_none")]
+    pub node_owner: Option<OwnerName>,
     /// Number of votes that finalise a block.
     pub quorum: usize,
     /// The seats of the epoch in force.
     pub validators: Vec<ValidatorView>,
     /// The proposal to change owners, parameters or forks that no block carries yet.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub proposal: Option<GovernanceProposalStatus>,
+    #[serde(rename = "proposal", default, skip_serializing_if = "Option::is_none")]
+    pub governance_proposal: Option<GovernanceProposalStatus>,
     /// The owners who have not approved `proposal`. Empty once enough of the owners have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub awaited_owners: Vec<OwnerName>,
     /// What the registry said a few seconds ago. Absent on a chain without owners, on a follower,
     /// and while the registry does not answer.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub registry: Option<RegistryView>,
+    #[serde(rename = "registry", default, skip_serializing_if = "Option::is_none")]
+    pub registry_view: Option<RegistryView>,
 }
 
 /// One seat of the epoch in force.
@@ -63,27 +63,31 @@ pub struct ValidatorView {
     pub is_reachable: bool,
     /// Whether the validator has voted lately; `null` if the reporting node cannot tell. A node that
     /// gets no blocks sees no votes, and a follower sees only those in commit certificates.
-    pub voting: Option<bool>,
+    #[serde(rename = "voting")]
+    pub has_voted_recently: Option<bool>,
 }
 
 /// The part of the registry's status that concerns one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RegistryView {
     /// The newest epoch.
-    pub epoch: Epoch,
+    #[serde(rename = "epoch")]
+    pub newest_epoch: Epoch,
     /// The highest block height that a node has reported.
-    pub height: Height,
+    #[serde(rename = "height")]
+    pub highest_reported_height: Height,
     /// Whether no blocks are finalised.
     #[serde(rename = "halted")]
     pub is_halted: bool,
     /// The owner whose seat the reporting node holds, or who has endorsed it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub owner: Option<OwnerName>,
+    #[serde(rename = "owner", default, skip_serializing_if = "Option::is_none")]
+    pub reporting_node_owner: Option<OwnerName>,
     /// Number of that owner's nodes that could take a seat now.
     #[serde(rename = "spares")]
-    pub spare_count: usize,
+    pub owner_ready_spare_count: usize,
     /// The reporting node, and the other nodes of its owner that are not stopped.
-    pub nodes: Vec<OwnNodeView>,
+    #[serde(rename = "nodes")]
+    pub own_nodes: Vec<OwnNodeView>,
     /// Code of the reason why the registry gives no seat to any spare until its operator acts.
     #[serde(
         rename = "blocked",
@@ -107,7 +111,8 @@ pub struct OwnNodeView {
     /// State of the node.
     pub state: NodeState,
     /// Whether the other validators receive the node's votes.
-    pub voting: bool,
+    #[serde(rename = "voting")]
+    pub is_voting: bool,
     /// Whether the node has reported that its disk is full.
     #[serde(rename = "disk_full")]
     pub is_disk_full: bool,
@@ -145,7 +150,7 @@ impl RegistryView {
             node_id: node.id.clone(),
             role: node.role,
             state: node.state,
-            voting: node.voting,
+            is_voting: node.is_voting,
             is_disk_full: warns_of_full_disk(status, &node.id),
             state_explanation: node.state_explanation.clone(),
         });
@@ -167,21 +172,21 @@ impl RegistryView {
             .filter(|condition| SHARED_CONDITIONS.contains(&condition.code.as_str()));
 
         Self {
-            epoch: status.epoch,
-            height: status.height,
+            newest_epoch: status.epoch,
+            highest_reported_height: status.height,
             is_halted: readiness.chain_halt.is_some(),
-            spare_count: share.map_or(0, |share| share.spare_count),
-            nodes: node_views.collect(),
+            owner_ready_spare_count: share.map_or(0, |share| share.spare_count),
+            own_nodes: node_views.collect(),
             healing_blocked_by: lasting_refusal.map(|why| why.code.clone()),
             warnings: shared_conditions
                 .map(super::HealthCondition::notice)
                 .collect(),
-            owner,
+            reporting_node_owner: owner,
         }
     }
 
     /// Returns the entry of one of the member's nodes.
     pub fn node(&self, label: &NodeId) -> Option<&OwnNodeView> {
-        self.nodes.iter().find(|node| node.node_id == *label)
+        self.own_nodes.iter().find(|node| node.node_id == *label)
     }
 }

@@ -60,7 +60,7 @@ pub struct PendingRecordReport {
     pub introduces_owners: bool,
     /// The owners whose approvals count for the record; absent if it needs no approval of owners.
     #[serde(rename = "deciders", default, skip_serializing_if = "Vec::is_empty")]
-    pub approving_owners: Vec<OwnerSeatShare>,
+    pub owners_entitled_to_approve: Vec<OwnerSeatShare>,
     /// What the record changes about the parameters of the chain, if anything.
     #[serde(rename = "params", default, skip_serializing_if = "Option::is_none")]
     pub params_change: Option<ParamsChange>,
@@ -68,8 +68,8 @@ pub struct PendingRecordReport {
     #[serde(rename = "approvals")]
     pub approval_count: usize,
     /// Why the node does not vote for the change yet; absent once it does.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub waits_for: Option<Notice>,
+    #[serde(rename = "waits_for", default, skip_serializing_if = "Option::is_none")]
+    pub reason_not_voting_yet: Option<Notice>,
     /// The record itself, with what is needed to review it offline. Present only in the answer to
     /// `axolotl_status` with the parameter `true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -97,7 +97,8 @@ pub struct OfflineRecordReviewData {
     /// The chain's quorum rule.
     pub quorum_rule: QuorumRule,
     /// The chain's timeouts.
-    pub timing: ConsensusTiming,
+    #[serde(rename = "timing")]
+    pub consensus_timing: ConsensusTiming,
     /// The chain's offline keys.
     pub offline_keys: Option<OfflineKeys>,
 }
@@ -140,10 +141,10 @@ impl PendingRecordReport {
             resulting_owners: shares_of(record.ownership.as_deref()),
             resulting_seats: seats.collect(),
             introduces_owners: record.ownership.is_some() && validators.ownership().is_none(),
-            approving_owners: shares_of(deciding_owners(validators, record)),
+            owners_entitled_to_approve: shares_of(deciding_owners(validators, record)),
             params_change: record.kind.params().cloned(),
             approval_count: signed.approvals.len(),
-            waits_for,
+            reason_not_voting_yet: waits_for,
             offline_review_data: None,
         }
     }

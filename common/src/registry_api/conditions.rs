@@ -59,8 +59,8 @@ pub struct HealthCondition {
     #[schema(value_type = Option<Object>)]
     pub data: Option<Value>,
     /// The node that is affected, if the condition is raised separately for each node.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub node: Option<NodeId>,
+    #[serde(rename = "node", default, skip_serializing_if = "Option::is_none")]
+    pub affected_node: Option<NodeId>,
     /// How urgent the condition is. Regardless of the code, the severity is `info` while the
     /// registry is repairing the fault, or while another condition names its cause.
     pub severity: Severity,

@@ -202,8 +202,12 @@ pub struct SignedDirective {
     /// The authority's signature.
     pub signature: Signature,
     /// The appointment of the authority key that signed, unless the genesis names that key.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub appointment: Option<Box<Appointment>>,
+    #[serde(
+        rename = "appointment",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub signer_appointment: Option<Box<Appointment>>,
     /// Sent with a list of peers: the records that changed the owners, which a syncing node needs
     /// to verify the appointment.
     #[serde(
@@ -254,7 +258,7 @@ impl SignedDirective {
             sequence_number: number,
             directive,
             signature: Signature::MISSING,
-            appointment: None,
+            signer_appointment: None,
             owner_change_records: Vec::new(),
         }
     }

@@ -68,7 +68,7 @@ pub struct OldBlocksOfferResponse {
     pub genesis_height: Origin,
     /// The blocks that no running node holds. Empty if the registry has no use for this reader.
     #[serde(rename = "missing")]
-    pub missing_blocks: BlockRanges,
+    pub blocks_no_node_holds: BlockRanges,
     /// A node's request for the reader to answer. Absent if none arrived in time.
     #[serde(rename = "request", default, skip_serializing_if = "Option::is_none")]
     pub relayed_block_request: Option<RelayedBlockRequest>,
@@ -91,7 +91,7 @@ pub struct RelayedBlockRequest {
 pub struct StateHistoryReport {
     /// The lowest height whose state the node can read.
     #[serde(rename = "oldest")]
-    pub oldest_readable_state: Height,
+    pub oldest_readable_state_height: Height,
     /// Height of the state that the node began with. It is above 0 after state sync or a restore.
     #[serde(rename = "first")]
     pub initial_state_height: Height,

@@ -75,8 +75,9 @@ pub struct MaintenanceStatus {
     pub expires_at: String,
     /// The nodes that may be down without raising an alert. Empty once the zone is running again,
     /// or the reservation has expired.
-    pub nodes: Vec<NodeId>,
+    #[serde(rename = "nodes")]
+    pub nodes_allowed_down: Vec<NodeId>,
     /// What the phases `preparing` and `ending` wait for.
     #[serde(rename = "waiting", default, skip_serializing_if = "Option::is_none")]
-    pub waits_for: Option<Notice>,
+    pub waiting_reason: Option<Notice>,
 }

@@ -7,12 +7,14 @@ use utoipa::ToSchema;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ObserverStatus {
     /// The lowest number of observers that the registry scales to.
-    pub min: usize,
+    #[serde(rename = "min")]
+    pub min_count: usize,
     /// The highest number of observers that the registry scales to.
-    pub max: usize,
+    #[serde(rename = "max")]
+    pub max_count: usize,
     /// Number of observers that an operator requested. The registry runs more under load.
     #[serde(rename = "requested")]
-    pub requested_by_operator: usize,
+    pub operator_requested_count: usize,
     /// Desired number of observers at present.
     #[serde(rename = "target")]
     pub desired_count: usize,
@@ -20,5 +22,6 @@ pub struct ObserverStatus {
     #[serde(rename = "healthy")]
     pub healthy_count: usize,
     /// JSON-RPC reads per second that all nodes together answer.
-    pub reads_per_second: u64,
+    #[serde(rename = "reads_per_second")]
+    pub all_nodes_reads_per_second: u64,
 }

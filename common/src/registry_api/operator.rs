@@ -16,11 +16,19 @@ use crate::membership::MAX_MEMBERS;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScaleRequest {
     /// Desired number of voting nodes, from `min_nodes` to `max_nodes`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub target_nodes: Option<usize>,
+    #[serde(
+        rename = "target_nodes",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub target_validator_count: Option<usize>,
     /// Minimum number of observers regardless of load, from `observers.min` to `observers.max`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub target_observers: Option<usize>,
+    #[serde(
+        rename = "target_observers",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub min_observer_count: Option<usize>,
 }
 
 impl PartialSchema for ScaleRequest {
@@ -68,9 +76,11 @@ pub struct AcceptedChangeResponse {
     #[serde(deserialize_with = "crate::text::read")]
     pub message: String,
     /// Desired number of validators.
-    pub target_nodes: usize,
+    #[serde(rename = "target_nodes")]
+    pub target_validator_count: usize,
     /// Number of voting nodes in the epoch in force.
-    pub voting_nodes: usize,
+    #[serde(rename = "voting_nodes")]
+    pub voting_node_count: usize,
     /// Work in progress, each item with its reason.
     #[serde(rename = "plan")]
     pub planned_work: Vec<Notice>,

@@ -13,7 +13,8 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct ParamsStatus {
     /// The parameters of the next block.
-    pub in_force: ChainParams,
+    #[serde(rename = "in_force")]
+    pub params_in_force: ChainParams,
     /// Parameters that a block has scheduled for a later height.
     #[serde(rename = "next", default, skip_serializing_if = "Option::is_none")]
     pub scheduled_params: Option<ScheduledParams>,

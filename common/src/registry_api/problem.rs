@@ -68,8 +68,12 @@ pub struct SignedStopOrNoVoteOrder {
     /// The authority's signature over the chain id, the node's key and the process ID.
     pub signature: Signature,
     /// The appointment of the authority key that signed, unless the genesis names that key.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub appointment: Option<Box<Appointment>>,
+    #[serde(
+        rename = "appointment",
+        default,
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub signer_appointment: Option<Box<Appointment>>,
 }
 
 /// Returns the bytes that the authority signs to refuse `process`, because another process uses

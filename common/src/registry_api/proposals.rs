@@ -88,8 +88,8 @@ pub struct GovernanceProposalStatus {
     /// Names of the owners, and the offline keys, that have approved this record.
     pub approved_by: Vec<String>,
     /// Why the proposal does not advance.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub waits_for: Option<Notice>,
+    #[serde(rename = "waits_for", default, skip_serializing_if = "Option::is_none")]
+    pub waiting_reason: Option<Notice>,
 }
 
 impl fmt::Display for GovernanceProposalStatus {
@@ -102,7 +102,7 @@ impl fmt::Display for GovernanceProposalStatus {
         if !self.approved_by.is_empty() {
             write!(f, "; approved by {}", self.approved_by.join(", "))?;
         }
-        if let Some(reason) = &self.waits_for {
+        if let Some(reason) = &self.waiting_reason {
             write!(f, "; {reason}")?;
         }
         Ok(())
@@ -119,8 +119,8 @@ pub struct GovernanceProposalReport {
     /// The approvals of the record that the node holds.
     pub approvals: Vec<Approval>,
     /// Why the node does not vote for the proposal yet.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub waits_for: Option<Notice>,
+    #[serde(rename = "waits_for", default, skip_serializing_if = "Option::is_none")]
+    pub reason_not_voting_yet: Option<Notice>,
 }
 
 /// An epoch record that has taken effect, in `axolotl_getEpochRecords`.

@@ -18,12 +18,12 @@ pub struct RecoverRequest {
     pub accept_data_loss: bool,
     /// Take over from another registry that the nodes have met, but that this registry's store does
     /// not know. That registry must be gone permanently.
-    #[serde(default)]
-    pub take_over: bool,
+    #[serde(rename = "take_over", default)]
+    pub take_over_from_other_registry: bool,
     /// Approvals of the data loss by holders of offline keys, if the genesis names such keys. At
     /// most 16 are counted.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub approvals: Vec<Approval>,
+    #[serde(rename = "approvals", default, skip_serializing_if = "Vec::is_empty")]
+    pub data_loss_approvals: Vec<Approval>,
 }
 
 /// Phase of a recovery.

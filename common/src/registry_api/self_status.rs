@@ -27,7 +27,8 @@ pub struct NodeSelfStatus {
     /// ID of the node's data directory.
     pub volume_id: VolumeId,
     /// How often a node has been started on this data directory.
-    pub incarnation: u64,
+    #[serde(rename = "incarnation")]
+    pub data_directory_start_count: u64,
     /// Version of the node's software.
     #[serde(rename = "version", deserialize_with = "crate::text::read")]
     pub software_version: String,
@@ -58,16 +59,17 @@ pub struct NodeSelfStatus {
     /// Round of the height being decided.
     pub round: Round,
     /// The validator that built the head block.
-    pub leader: Option<PublicKey>,
+    #[serde(rename = "leader")]
+    pub head_block_builder: Option<PublicKey>,
     /// Whether this node is a validator of the epoch.
     pub is_validator: bool,
     /// Whether the node votes in the epoch: its data directory is the one that the epoch names, and
     /// it has checked with its peers that its consensus log lacks none of its own votes.
-    #[serde(default)]
-    pub voting: bool,
+    #[serde(rename = "voting", default)]
+    pub is_voting: bool,
     /// Why the node must never vote from this data directory. Absent if it may vote.
     #[serde(rename = "unfit", default, skip_serializing_if = "Option::is_none")]
-    pub unfit_reason: Option<Notice>,
+    pub unfit_to_vote_reason: Option<Notice>,
     /// The node has irreversibly stopped voting in this epoch and all earlier ones.
     #[serde(rename = "sealed", default, skip_serializing_if = "Option::is_none")]
     pub sealed_epoch: Option<Epoch>,
@@ -102,8 +104,8 @@ pub struct NodeSelfStatus {
     #[serde(rename = "oldest_state", default)]
     pub oldest_state_height: Height,
     /// Number of stored blocks that are damaged and wait to be fetched again from a peer.
-    #[serde(default)]
-    pub damaged_blocks: usize,
+    #[serde(rename = "damaged_blocks", default)]
+    pub damaged_block_count: usize,
     /// Whether the node is fetching blocks.
     pub syncing: bool,
     /// Whether a transaction that is sent to the node now would get into a block.
@@ -134,8 +136,8 @@ pub struct NodeSelfStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conditions: Option<Vec<HealthCondition>>,
     /// The chain as this node sees it. Absent whenever `conditions` is.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub view: Option<Box<ChainView>>,
+    #[serde(rename = "view", default, skip_serializing_if = "Option::is_none")]
+    pub chain_view: Option<Box<ChainView>>,
 }
 
 impl NodeSelfStatus {

@@ -49,7 +49,8 @@ pub struct TokenStatus {
     #[serde(rename = "key")]
     pub bound_node_key: Option<PublicKey>,
     /// The time before which the token must be used, RFC 3339.
-    pub expires: String,
+    #[serde(rename = "expires")]
+    pub expires_at: String,
     /// Label of the node that used the token.
     pub used_by: Option<NodeId>,
 }

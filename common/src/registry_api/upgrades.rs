@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 use super::Notice;
 use crate::ids::NodeId;
 
-/// Default of [`UpgradeRequest::node_timeout_s`].
+/// Default of [`UpgradeRequest::node_must_vote_within_s`].
 pub const DEFAULT_NODE_TIMEOUT_S: u64 = 60;
 
 fn default_max_unavailable() -> usize {
@@ -24,7 +24,8 @@ fn default_node_timeout_s() -> u64 {
 pub struct UpgradeRequest {
     /// The release to run: the path of a program with `RUNTIME=process`, otherwise an image.
     #[schema(min_length = 1, max_length = 4096)]
-    pub release: String,
+    #[serde(rename = "release")]
+    pub target_program_or_image: String,
     /// How many nodes may be down at the same time. Only 1 is supported.
     #[serde(default = "default_max_unavailable")]
     #[schema(minimum = 1, maximum = 1)]
@@ -36,7 +37,8 @@ pub struct UpgradeRequest {
     /// Seconds within which an upgraded node must vote. Raise it if the release converts much data.
     #[serde(default = "default_node_timeout_s")]
     #[schema(minimum = 5, maximum = 86400)]
-    pub node_timeout_s: u64,
+    #[serde(rename = "node_timeout_s")]
+    pub node_must_vote_within_s: u64,
 }
 
 /// Phase of an upgrade.
@@ -109,8 +111,8 @@ impl fmt::Display for UpgradePhase {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UpgradeStatus {
     /// The release to which the nodes are upgraded.
-    #[serde(deserialize_with = "crate::text::read")]
-    pub release: String,
+    #[serde(rename = "release", deserialize_with = "crate::text::read")]
+    pub target_program_or_image: String,
     /// Phase of the upgrade.
     pub phase: UpgradePhase,
     /// Number of nodes that run the release.
@@ -124,14 +126,14 @@ pub struct UpgradeStatus {
     #[serde(rename = "node", default, skip_serializing_if = "Option::is_none")]
     pub node_being_upgraded: Option<NodeId>,
     /// Why the upgrade was rolled back or halted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fault: Option<Notice>,
+    #[serde(rename = "fault", default, skip_serializing_if = "Option::is_none")]
+    pub rollback_or_halt_reason: Option<Notice>,
 }
 
 impl fmt::Display for UpgradeStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
-            release,
+            target_program_or_image: release,
             phase,
             upgraded_count: upgraded,
             managed_node_count: nodes,
@@ -142,7 +144,7 @@ impl fmt::Display for UpgradeStatus {
         if let Some(node) = &self.node_being_upgraded {
             write!(f, "; current node: {node}")?;
         }
-        if let Some(fault) = &self.fault {
+        if let Some(fault) = &self.rollback_or_halt_reason {
             write!(f, "; {fault}")?;
         }
         Ok(())

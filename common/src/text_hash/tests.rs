@@ -33,13 +33,13 @@ fn resuming_with_altered_text_or_state_changes_the_hash_and_an_inconsistent_stat
     other.sha256_state[3] ^= 1;
     assert_ne!(other.hash_with(&text[150..]), expected);
     other = beginning.clone();
-    other.hashed_bytes += 64;
+    other.hashed_byte_count += 64;
     assert_ne!(other.hash_with(&text[150..]), expected);
 
     // No text has such a beginning.
     for (bytes, rest) in [(127, 0), (u64::MAX - 63, 0), (128, 64)] {
         other = HashedPrefix {
-            hashed_bytes: bytes,
+            hashed_byte_count: bytes,
             unhashed_tail: vec![0; rest],
             ..beginning.clone()
         };

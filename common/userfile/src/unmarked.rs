@@ -9,14 +9,14 @@ use std::{
 /// UTF-16. UTF-8 text is never mistaken for that, because it has no zero bytes.
 pub(crate) struct WithByteOrderMark<R> {
     /// The mark, if any, and the source's first bytes. It is `None` before the first read.
-    prefix: Option<VecDeque<u8>>,
+    mark_and_first_bytes: Option<VecDeque<u8>>,
     source: R,
 }
 
 impl<R> WithByteOrderMark<R> {
     pub(crate) fn new(source: R) -> Self {
         Self {
-            prefix: None,
+            mark_and_first_bytes: None,
             source,
         }
     }
@@ -24,7 +24,7 @@ impl<R> WithByteOrderMark<R> {
 
 impl<R: Read> Read for WithByteOrderMark<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let prefix = match &mut self.prefix {
+        let prefix = match &mut self.mark_and_first_bytes {
             Some(prefix) => prefix,
             unread => unread.insert(read_marked_prefix(&mut self.source)?),
         };

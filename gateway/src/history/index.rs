@@ -45,35 +45,36 @@ enum OldTransactionSearch {
 /// The check of the old node's transaction index, and its last verdict.
 #[derive(Default)]
 pub(super) struct TransactionIndexCheck {
-    search: OldTransactionSearch,
+    sample_transaction_search: OldTransactionSearch,
     /// The height of a block whose transaction the node does not find.
-    pub(super) unindexed_height: Option<u64>,
+    pub(super) unindexed_transaction_height: Option<u64>,
 }
 
 impl TransactionIndexCheck {
     /// Searches for an early transaction if that is due, and asks the old node for its receipt. A
     /// fault leaves the verdict unchanged, because the monitor's probe reports faults.
     pub(super) async fn advance(&mut self, old: &OldNodeSession<'_>) {
-        let is_due = match self.search {
+        let is_due = match self.sample_transaction_search {
             OldTransactionSearch::Due => true,
             OldTransactionSearch::FailedAt(failed_at) => failed_at.elapsed() >= SEARCH_INTERVAL,
             OldTransactionSearch::Done(_) => false,
         };
         if is_due {
-            self.search = match find_early_transaction(old).await {
+            self.sample_transaction_search = match find_early_transaction(old).await {
                 Ok(found) => OldTransactionSearch::Done(found),
                 Err(_) => OldTransactionSearch::FailedAt(Instant::now()),
             };
         }
 
-        let OldTransactionSearch::Done(Some(OldChainTransaction { height, hash })) = self.search
+        let OldTransactionSearch::Done(Some(OldChainTransaction { height, hash })) =
+            self.sample_transaction_search
         else {
             return;
         };
         let receipt: Result<Option<IgnoredAny>, _> =
             old.ask("eth_getTransactionReceipt", &json!([hash])).await;
         if let Ok(receipt) = unless_refused(receipt) {
-            self.unindexed_height = receipt.is_none().then_some(height);
+            self.unindexed_transaction_height = receipt.is_none().then_some(height);
         }
     }
 }

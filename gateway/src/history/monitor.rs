@@ -58,7 +58,11 @@ pub(crate) fn spawn(
             // A failed client call cuts the pause short, but never below the minimum.
             sleep(MIN_INTERVAL).await;
             let remaining_pause = pause.saturating_sub(MIN_INTERVAL);
-            let _ = timeout(remaining_pause, monitor.history.call_failed.notified()).await;
+            let _ = timeout(
+                remaining_pause,
+                monitor.history.call_failure_signal.notified(),
+            )
+            .await;
         }
     });
     receiver
@@ -78,7 +82,9 @@ impl OldChainMonitor {
         let has_failed = warnings
             .iter()
             .any(|warning| matches!(warning, GatewayWarning::History(_)));
-        self.relay.client.origin().is_some() && !has_failed && !self.post_import_scan.is_behind
+        self.relay.client.origin().is_some()
+            && !has_failed
+            && !self.post_import_scan.has_blocks_left_to_scan
     }
 
     async fn check(&mut self) -> Vec<GatewayWarning> {
@@ -89,7 +95,12 @@ impl OldChainMonitor {
         }
 
         let probed = self.history.old_node.probe(&self.relay).await;
-        let was_up = self.relay.metrics.history_up.set(u64::from(probed.is_ok())) == 1;
+        let was_up = self
+            .relay
+            .metrics
+            .is_history_source_up
+            .set(u64::from(probed.is_ok()))
+            == 1;
         let fault = match probed {
             Ok(old) => {
                 if !was_up {
@@ -117,7 +128,7 @@ impl OldChainMonitor {
             .chain(not_frozen)
             .chain(
                 self.index_check
-                    .unindexed_height
+                    .unindexed_transaction_height
                     .map(GatewayWarning::HistoryNotIndexed),
             )
             .collect()
@@ -132,7 +143,7 @@ struct PostImportTransactionScan {
     /// The first block after the import that has a transaction.
     first_non_empty_height: Option<u64>,
     /// Whether the last check has left blocks to search.
-    is_behind: bool,
+    has_blocks_left_to_scan: bool,
 }
 
 impl PostImportTransactionScan {
@@ -168,14 +179,14 @@ impl PostImportTransactionScan {
                 .await?;
             if !count.ok_or(HistoryFault::Lacks(height))?.is_zero() {
                 self.first_non_empty_height = Some(height);
-                self.is_behind = false;
+                self.has_blocks_left_to_scan = false;
                 return Ok(());
             }
             self.empty_up_to_height = height;
         }
 
         self.first_non_empty_height = None;
-        self.is_behind = self.empty_up_to_height < head;
+        self.has_blocks_left_to_scan = self.empty_up_to_height < head;
         Ok(())
     }
 }

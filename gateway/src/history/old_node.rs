@@ -105,14 +105,14 @@ struct GenesisBlockLink {
 pub(super) struct OldNode {
     sources: OldChainSources,
     limits: HistoryAnswerLimits,
-    genesis: OnceCell<GenesisBlockLink>,
+    genesis_link: OnceCell<GenesisBlockLink>,
     /// The URL of the last server that was verified to have the genesis block's parent, and when.
     last_verified_url: Mutex<Option<(String, Instant)>>,
     /// How long `last_verified_url` stays valid.
     verification_ttl: Duration,
     call_permits: Semaphore,
     /// Whether the last probe timed out. Calls then fail at once.
-    is_hung: AtomicBool,
+    has_last_probe_timed_out: AtomicBool,
 }
 
 impl OldEndpoint {
@@ -155,11 +155,11 @@ impl OldNode {
         Self {
             sources,
             limits,
-            genesis: OnceCell::new(),
+            genesis_link: OnceCell::new(),
             last_verified_url: Mutex::default(),
             verification_ttl: check_ttl,
             call_permits: Semaphore::new(MAX_CALLS),
-            is_hung: AtomicBool::new(false),
+            has_last_probe_timed_out: AtomicBool::new(false),
         }
     }
 
@@ -168,7 +168,7 @@ impl OldNode {
     pub(super) async fn open(&self, relay: &Relay) -> Result<OldNodeSession<'_>, HistoryFault> {
         let permit = timeout(CALL_TIMEOUT, self.call_permits.acquire()).await;
         let permit = permit.ok().and_then(Result::ok).ok_or(HistoryFault::Busy)?;
-        if self.is_hung.load(Relaxed) {
+        if self.has_last_probe_timed_out.load(Relaxed) {
             return Err(HistoryFault::Timeout);
         }
         self.check(relay, Some(permit)).await
@@ -183,7 +183,7 @@ impl OldNode {
 
         let checked = self.check(relay, None).await;
         let has_timed_out = matches!(checked, Err(HistoryFault::Timeout));
-        self.is_hung.store(has_timed_out, Relaxed);
+        self.has_last_probe_timed_out.store(has_timed_out, Relaxed);
         checked
     }
 
@@ -195,7 +195,7 @@ impl OldNode {
         permit: Option<SemaphorePermit<'a>>,
     ) -> Result<OldNodeSession<'a>, HistoryFault> {
         let read = || async { read_genesis(relay).await.ok_or(HistoryFault::Unchecked) };
-        let genesis = *self.genesis.get_or_try_init(read).await?;
+        let genesis = *self.genesis_link.get_or_try_init(read).await?;
         let sources = match &self.sources {
             OldChainSources::Servers(endpoints) => endpoints()
                 .into_iter()
@@ -209,7 +209,7 @@ impl OldNode {
             let session = OldNodeSession {
                 node: self,
                 source,
-                genesis,
+                genesis_link: genesis,
                 old_chain_last_height: genesis.parent.number.to(),
                 _permit: None,
             };
@@ -307,7 +307,7 @@ pub(super) struct OldNodeSession<'a> {
     node: &'a OldNode,
     /// The verified source. No other source is asked in this session.
     source: OldChainSource<'a>,
-    genesis: GenesisBlockLink,
+    genesis_link: GenesisBlockLink,
     /// The height of the old chain's last block, which is the parent of this chain's genesis.
     pub(super) old_chain_last_height: u64,
     _permit: Option<SemaphorePermit<'a>>,
@@ -344,7 +344,7 @@ impl OldNodeSession<'_> {
     }
 
     fn check_last_hash(&self, found: B256) -> Result<(), HistoryFault> {
-        let expected = self.genesis.parent.hash;
+        let expected = self.genesis_link.parent.hash;
         if found == expected {
             return Ok(());
         }
@@ -364,7 +364,7 @@ impl OldNodeSession<'_> {
     /// Returns whether the source is a gateway or follower of this chain. Its blocks after the last
     /// old one are then ours, and no sign that the old chain still runs.
     pub(super) async fn serves_this_chain(&self) -> Result<bool, HistoryFault> {
-        let Some(genesis_hash) = self.genesis.hash else {
+        let Some(genesis_hash) = self.genesis_link.hash else {
             return Ok(false);
         };
         Ok(self.hash_at(self.old_chain_last_height + 1).await? == Some(genesis_hash))

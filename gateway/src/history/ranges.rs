@@ -53,13 +53,13 @@ struct JoinedList {
     max_items: usize,
     /// The items of this block are exempt from `max_len`, as at a node, because the client cannot
     /// ask for a smaller range.
-    limit_exempt_block: u64,
+    limit_exempt_block_height: u64,
 }
 
 impl JoinedList {
     fn extend(&mut self, items: &[(u64, &str)]) -> Result<(), RpcError> {
         for (height, item) in items {
-            if self.item_count >= self.max_items && *height > self.limit_exempt_block {
+            if self.item_count >= self.max_items && *height > self.limit_exempt_block_height {
                 return Err(too_many_logs(self.max_items));
             }
             if self.item_count > 0 {
@@ -103,7 +103,7 @@ impl SplitRangeSearch<'_> {
             answer: self.limits.begin(self.call)?,
             item_count: 0,
             max_items: max_len,
-            limit_exempt_block: self.range.old_chain_blocks.0,
+            limit_exempt_block_height: self.range.old_chain_blocks.0,
         };
         list.answer.push(b"[")?;
 

@@ -36,7 +36,7 @@ fn outcome(answer: &Value) -> Value {
 
 fn anonymous() -> Caller {
     Caller {
-        client: Default::default(),
+        client_address_chain: Default::default(),
         subscriber: None,
         may_cache_nonces: false,
         grant: Default::default(),

@@ -95,7 +95,7 @@ impl Fed {
     }
 
     fn lost(&self) -> u64 {
-        self.client.gateway.relay.metrics.lost_nodes.get()
+        self.client.gateway.relay.metrics.node_loss_events.get()
     }
 }
 
@@ -145,7 +145,7 @@ async fn the_registry_is_polled_again_when_its_feed_ends() {
     };
     let (address, _, _) = serve(Router::new().route("/status", get(route)));
     let client = Client::with(&[], |args| {
-        args.registry = format!("http://{address}").parse().ok();
+        args.registry_urls = format!("http://{address}").parse().ok();
     })
     .await;
     until_not_polled(&client, &polls).await;

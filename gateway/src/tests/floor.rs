@@ -41,7 +41,7 @@ fn is_null(answer: &Value) -> bool {
 async fn pinned(directory: &Path, floor: u64) {
     until("the floor is saved", || {
         let saved = Pin::load(directory).unwrap();
-        let saved = saved.and_then(|pin| pin.floor.get());
+        let saved = saved.and_then(|pin| pin.history_floor.get());
         saved.map(|floor| floor.at(Height(HEAD))) == Some(Height(floor))
     })
     .await;
@@ -148,7 +148,7 @@ async fn a_gateway_learns_the_oldest_retained_block_from_the_registry_even_if_no
     state(json!({ "oldest_block": 1 }));
     let directory = tempfile::tempdir().unwrap();
     let client = Client::with(&[], |config| {
-        config.registry = format!("http://{registry}").parse().ok();
+        config.registry_urls = format!("http://{registry}").parse().ok();
         config.data_dir = Some(directory.path().into());
     })
     .await;

@@ -252,7 +252,7 @@ async fn a_gap_or_garbage_is_an_error_and_never_an_empty_answer() {
 #[tokio::test]
 async fn old_history_is_unavailable_as_soon_as_the_old_node_serves_a_different_chain() {
     let (client, old, _new) = moved(&[]).await;
-    let up = &client.gateway.relay.metrics.history_up;
+    let up = &client.gateway.relay.metrics.is_history_source_up;
     until("the old node is up", || up.get() == 1).await;
     old.ledger().chain = 3;
     assert_eq!(
@@ -405,7 +405,10 @@ async fn health_checks_of_the_old_node_back_off_until_a_call_to_it_fails() {
     .await;
     assert!(started.elapsed() >= Duration::from_secs(1 + 2 + 4));
 
-    let (up, rested) = (&client.gateway.relay.metrics.history_up, Instant::now());
+    let (up, rested) = (
+        &client.gateway.relay.metrics.is_history_source_up,
+        Instant::now(),
+    );
     old.ledger().chain = 3;
     assert_eq!(
         outcome(&client, "eth_getLogs", since(LAST)).await,

@@ -29,7 +29,7 @@ async fn a_receipt_is_held_back_only_from_a_client_that_may_have_cached_the_nonc
         (web3, true, endless),
     ] {
         let node = Node::start(1);
-        let client = Client::with(&[&node], |args| args.receipt_delay = delay).await;
+        let client = Client::with(&[&node], |args| args.client_nonce_cache_ttl = delay).await;
         let ask = async |method: &str, params: Value| {
             let call = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
             let request = client.http.post(&client.url).header("user-agent", agent);
@@ -51,7 +51,7 @@ async fn a_receipt_is_held_back_only_from_a_client_that_may_have_cached_the_nonc
 #[tokio::test]
 async fn a_transaction_sent_after_a_read_in_one_batch_has_its_receipt_delayed_from_the_send() {
     let (node, delay) = (Node::start(1), Duration::from_secs(5));
-    let client = Client::with(&[&node], |args| args.receipt_delay = delay).await;
+    let client = Client::with(&[&node], |args| args.client_nonce_cache_ttl = delay).await;
     let from = client.call("eth_accounts", json!([])).await[0].clone();
     let transfer = json!([{ "from": from, "to": from }]);
     let signed = client.call("eth_signTransaction", transfer).await;

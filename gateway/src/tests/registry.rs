@@ -38,8 +38,8 @@ async fn the_registry_gets_the_read_token_and_only_approved_nodes_are_called() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("read_token");
     let client = Client::with(&[], |args| {
-        args.registry = format!("http://{registry}").parse().ok();
-        args.read_token_file = Some(file.clone());
+        args.registry_urls = format!("http://{registry}").parse().ok();
+        args.registry_read_token_file = Some(file.clone());
     })
     .await;
     std::fs::write(
@@ -64,7 +64,7 @@ async fn nodes_are_found_behind_replicas_that_hang_or_are_unavailable() {
         Router::new().route("/status", get(async move || Json(status))),
     ];
     let urls = replicas.map(|routes| format!("http://{}", serve(routes).0));
-    let client = Client::with(&[], |args| args.registry = urls.join(",").parse().ok()).await;
+    let client = Client::with(&[], |args| args.registry_urls = urls.join(",").parse().ok()).await;
     until("a node is found", || client.gateway.relay.nodes.count() > 0).await;
     assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x5");
 

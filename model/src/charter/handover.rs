@@ -21,9 +21,9 @@ const REQUIRED_ACKNOWLEDGEMENTS: u32 = VALIDATORS - QUORUM + 1;
 /// A state of the world. Sets of validators are bit masks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct HandoverState {
-    obeying_appointee_mask: u8,
+    nodes_obeying_appointee_mask: u8,
     knowing_later_owners_mask: u8,
-    answered_appointee_mask: u8,
+    nodes_that_answered_appointee_mask: u8,
     /// Whether a validator had staged the old registry's draft when it answered the appointee.
     is_old_draft_reported: bool,
     /// Whether the appointee continues with the old registry's draft; `None` until the appointee
@@ -83,12 +83,13 @@ impl Model for RegistryHandoverModel {
         } else {
             QUORUM
         };
-        let has_enough_answers = last.answered_appointee_mask.count_ones() >= required_answers;
+        let has_enough_answers =
+            last.nodes_that_answered_appointee_mask.count_ones() >= required_answers;
 
         match event {
             HandoverEvent::Meet(node) if state.knowing_later_owners_mask & node == 0 => {
-                state.obeying_appointee_mask |= node;
-                state.answered_appointee_mask |= node;
+                state.nodes_obeying_appointee_mask |= node;
+                state.nodes_that_answered_appointee_mask |= node;
                 state.is_old_draft_reported |= state.acknowledged_old_registry_mask & node != 0;
             }
             HandoverEvent::Choose
@@ -97,7 +98,7 @@ impl Model for RegistryHandoverModel {
                 state.appointee_keeps_old_draft =
                     Some(state.is_old_draft_reported && self.0 != Mutant::AppointeeIgnoresDraft);
             }
-            HandoverEvent::Stage(node) if state.obeying_appointee_mask & node == 0 => {
+            HandoverEvent::Stage(node) if state.nodes_obeying_appointee_mask & node == 0 => {
                 state.acknowledged_old_registry_mask |= node;
             }
             HandoverEvent::Stage(node)
@@ -109,7 +110,7 @@ impl Model for RegistryHandoverModel {
             HandoverEvent::Learn(node) => {
                 state.knowing_later_owners_mask |= node;
                 if self.0 == Mutant::AppointmentLapsesEarly {
-                    state.obeying_appointee_mask &= !node;
+                    state.nodes_obeying_appointee_mask &= !node;
                 }
             }
             _ => return None,

@@ -14,7 +14,7 @@ pub struct TheftExploration {
     /// The shortest history to a violation.
     pub shortest_violation: Option<(TheftEnding, Vec<TheftMove>)>,
     /// The shortest history to the limit, [`TheftEnding::Overrun`].
-    pub shortest_overrun: Option<Vec<TheftMove>>,
+    pub shortest_path_to_overrun: Option<Vec<TheftMove>>,
 }
 
 struct VisitedState {
@@ -77,7 +77,7 @@ pub fn explore(theft: &TheftModel) -> TheftExploration {
         state_count: visited.len(),
         moves_seen: moves,
         shortest_violation: violation,
-        shortest_overrun: overrun,
+        shortest_path_to_overrun: overrun,
     }
 }
 

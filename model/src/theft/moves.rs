@@ -179,19 +179,19 @@ impl TheftModel {
 
         if honest.is_member
             && honest.connectivity != NodeConnectivity::Down
-            && chain.remaining_failures > 0
+            && chain.remaining_node_failures > 0
         {
             push(TheftMove::Fail { node }, &|after| {
-                after.remaining_failures -= 1;
+                after.remaining_node_failures -= 1;
                 after.honest_nodes[node].connectivity = NodeConnectivity::Down;
             });
         }
         if honest.is_member
             && honest.connectivity == NodeConnectivity::Connected
-            && chain.remaining_cuts > 0
+            && chain.remaining_validator_isolations > 0
         {
             push(TheftMove::CutOff { node }, &|after| {
-                after.remaining_cuts -= 1;
+                after.remaining_validator_isolations -= 1;
                 after.honest_nodes[node].connectivity = NodeConnectivity::Cut;
             });
         }
@@ -232,16 +232,20 @@ impl TheftModel {
             push(TheftMove::Follow { node }, &|after| {
                 if follows {
                     after.honest_nodes[node].lacks_newest_validator_change = false;
-                    after.honest_nodes[node].obeys_successor |= after.is_successor_record_in_force;
+                    after.honest_nodes[node].obeys_successor_authority |=
+                        after.is_successor_record_in_force;
                 } else {
                     after.ending = Some(TheftEnding::LeftBehind);
                 }
             });
         }
 
-        if chain.is_successor_appointed && honest.is_member && !honest.obeys_successor {
+        if chain.is_successor_authority_appointed
+            && honest.is_member
+            && !honest.obeys_successor_authority
+        {
             push(TheftMove::Meet { node }, &|after| {
-                after.honest_nodes[node].obeys_successor = true;
+                after.honest_nodes[node].obeys_successor_authority = true;
             });
         }
 
@@ -275,15 +279,15 @@ impl TheftModel {
     /// end of the change delay.
     fn push_appointment_moves(&self, chain: &TheftState, moves: &mut Vec<(TheftMove, TheftState)>) {
         let mut after = chain.clone();
-        if self.bounds.has_offline_keys && !chain.is_successor_appointed {
-            after.is_successor_appointed = true;
+        if self.bounds.has_offline_keys && !chain.is_successor_authority_appointed {
+            after.is_successor_authority_appointed = true;
             moves.push((TheftMove::Appoint, after));
-        } else if chain.is_successor_appointed && !chain.is_change_delay_over {
+        } else if chain.is_successor_authority_appointed && !chain.is_change_delay_over {
             let all_obey_successor = chain
                 .honest_nodes
                 .iter()
                 .filter(|honest| honest.is_member && honest.connectivity != NodeConnectivity::Down)
-                .all(|honest| honest.obeys_successor);
+                .all(|honest| honest.obeys_successor_authority);
             if all_obey_successor {
                 after.is_change_delay_over = true;
                 moves.push((TheftMove::Wait, after));
@@ -384,7 +388,7 @@ impl TheftModel {
         change: PlannedChange,
     ) -> bool {
         let is_signed_by_stolen_key =
-            by == ValidatorChangeSigner::Thief || !chain.is_successor_appointed;
+            by == ValidatorChangeSigner::Thief || !chain.is_successor_authority_appointed;
         let loses = (0..chain.honest_nodes.len())
             .filter(|node| contains_node(change.leaving_validator_mask, *node));
         let leaves_without_delay =
@@ -405,7 +409,8 @@ impl TheftModel {
             let facts = PlannedRecordFacts {
                 seat_changes: seats,
                 are_new_seats_accepted: change.new_nodeless_seats == 0,
-                is_signing_authority_replaced: is_signed_by_stolen_key && honest.obeys_successor,
+                is_signing_authority_replaced: is_signed_by_stolen_key
+                    && honest.obeys_successor_authority,
                 is_change_delay_over: chain.is_change_delay_over,
             };
             honest.votes() && rules::votes_for_change(self.mutant, facts)
@@ -441,7 +446,7 @@ impl TheftModel {
                 seat(honest);
             }
         }
-        if chain.is_successor_appointed && by == ValidatorChangeSigner::Registry {
+        if chain.is_successor_authority_appointed && by == ValidatorChangeSigner::Registry {
             apply_successor_record(&mut after);
         }
 
@@ -495,7 +500,7 @@ impl TheftModel {
                 .honest_nodes
                 .iter()
                 .filter(|honest| honest.votes())
-                .all(|honest| rules::obeys(self.mutant, honest.obeys_successor));
+                .all(|honest| rules::obeys(self.mutant, honest.obeys_successor_authority));
             if survivors_obey_thief {
                 let mut after = after_recovery(chain, 0);
                 after.stolen_seats = seat_count - voting_count;
@@ -512,7 +517,7 @@ impl TheftModel {
             .iter()
             .filter(|honest| honest.is_spare())
             .count();
-        let spares_needed = if chain.is_successor_appointed {
+        let spares_needed = if chain.is_successor_authority_appointed {
             self.bounds
                 .initial_member_count
                 .saturating_sub(voting_count)
@@ -523,7 +528,7 @@ impl TheftModel {
             return;
         }
 
-        if chain.is_successor_appointed {
+        if chain.is_successor_authority_appointed {
             let mut after = after_recovery(chain, spares_needed);
             apply_successor_record(&mut after);
             // A quorum that is away may have decided blocks that no survivor knows of.
@@ -569,7 +574,7 @@ fn unseat(honest: &mut HonestNode) {
 fn apply_successor_record(chain: &mut TheftState) {
     chain.is_successor_record_in_force = true;
     for honest in &mut chain.honest_nodes {
-        honest.obeys_successor |= !honest.lacks_newest_validator_change;
+        honest.obeys_successor_authority |= !honest.lacks_newest_validator_change;
     }
 }
 
@@ -580,7 +585,7 @@ fn all_voters_obey_successor(chain: &TheftState) -> bool {
             .honest_nodes
             .iter()
             .filter(|honest| honest.votes())
-            .all(|honest| honest.obeys_successor)
+            .all(|honest| honest.obeys_successor_authority)
 }
 
 /// Returns the state after a recovery or forced record. The survivors keep their seats, and the

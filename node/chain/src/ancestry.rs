@@ -49,13 +49,13 @@ pub(super) struct LowestVerifiedBlock {
 pub(super) struct AncestryVerifier {
     spec: Arc<ChainSpec>,
     /// The validators of each epoch, with the first height that they governed, in ascending order.
-    validator_sets: Vec<(Height, ValidatorSet)>,
+    validator_sets_by_start_height: Vec<(Height, ValidatorSet)>,
     /// Heights of the blocks that begin epochs. The [`EpochTransitionVerifier`] has verified their proofs.
     epoch_start_heights: Vec<u64>,
     cores: Cores,
     certificates_to_verify: CertificateVerification,
     /// Whether the sender of every transaction is recovered from its signature.
-    recovers_senders: bool,
+    should_recover_all_senders: bool,
 }
 
 /// An old block that is proven to belong to this chain.
@@ -63,7 +63,7 @@ pub(super) struct AncestryVerifier {
 pub(super) struct VerifiedOldBlock {
     pub(super) block: Block,
     /// Whether every transaction has its real sender. Otherwise only contract creations do.
-    pub(super) has_senders: bool,
+    pub(super) are_all_senders_recovered: bool,
     pub(super) hash: B256,
     /// The encoded block, to be written to the block log. `None` if the log already holds the block
     /// with its receipts.
@@ -80,21 +80,21 @@ impl AncestryVerifier {
         follower: &EpochTransitionVerifier,
         certificates: CertificateVerification,
     ) -> Self {
-        let genesis_validators = ValidatorSet::clone(&follower.tip().head.validators);
+        let genesis_validators = ValidatorSet::clone(&follower.tip().head.next_block_validators);
         Self {
-            validator_sets: vec![(spec.origin().first_block(), genesis_validators)],
+            validator_sets_by_start_height: vec![(spec.origin().first_block(), genesis_validators)],
             spec,
             epoch_start_heights: Vec::new(),
             cores: Cores::available(),
             certificates_to_verify: certificates,
-            recovers_senders: false,
+            should_recover_all_senders: false,
         }
     }
 
     /// Sets whether the sender of every transaction is recovered, which the address index needs.
     pub(super) fn with_senders(self, with_senders: bool) -> Self {
         Self {
-            recovers_senders: with_senders,
+            should_recover_all_senders: with_senders,
             ..self
         }
     }
@@ -117,17 +117,20 @@ impl AncestryVerifier {
         // from this block's height, or the block's certificate would be checked against the old
         // set.
         let deciding_validators = head
-            .previous_validators
+            .ended_epoch_validators
             .as_ref()
-            .unwrap_or(&head.validators);
-        let last_listed_epoch = self.validator_sets.last().map(|(_, set)| set.epoch());
+            .unwrap_or(&head.next_block_validators);
+        let last_listed_epoch = self
+            .validator_sets_by_start_height
+            .last()
+            .map(|(_, set)| set.epoch());
         if head.certificate.is_some() && last_listed_epoch != Some(deciding_validators.epoch()) {
-            self.validator_sets
+            self.validator_sets_by_start_height
                 .push((head.height(), ValidatorSet::clone(deciding_validators)));
         }
 
-        let next_validators = ValidatorSet::clone(&head.validators);
-        self.validator_sets
+        let next_validators = ValidatorSet::clone(&head.next_block_validators);
+        self.validator_sets_by_start_height
             .push((head.height().next(), next_validators));
         self.epoch_start_heights.push(head.header.number);
     }
@@ -156,12 +159,19 @@ impl AncestryVerifier {
         let sampled_remainder = RandomState::new().hash_one(top) % stride;
 
         // Check the blocks in parallel, each independently of its neighbours.
-        let total_bytes = blocks.iter().map(|received| received.block.len()).sum();
+        let total_bytes = blocks
+            .iter()
+            .map(|received| received.encoded_block.len())
+            .sum();
         let cores = self.cores.for_work(total_bytes, BYTES_PER_CORE);
         let outcomes = cores.map(&newest_first, |(height, received)| {
             let verify_signatures = self.certificates_to_verify == CertificateVerification::All
                 || height.0 % stride == sampled_remainder;
-            let block = decode_final_block(&self.spec, &received.block, self.recovers_senders)?;
+            let block = decode_final_block(
+                &self.spec,
+                &received.encoded_block,
+                self.should_recover_all_senders,
+            )?;
             let hash = block.hash();
             let checked = self.check_block(
                 *height,
@@ -233,10 +243,10 @@ impl AncestryVerifier {
 
         Ok(VerifiedOldBlock {
             receipts: received.verified_receipts(&block)?,
-            has_senders: self.recovers_senders,
+            are_all_senders_recovered: self.should_recover_all_senders,
             block,
             hash,
-            encoded_block_to_store: Some(received.block.clone()),
+            encoded_block_to_store: Some(received.encoded_block.clone()),
             proof,
         })
     }
@@ -251,11 +261,11 @@ impl AncestryVerifier {
     ) -> Result<(), RepairFault> {
         let height = proof.height();
         let started_epochs = self
-            .validator_sets
+            .validator_sets_by_start_height
             .partition_point(|(first_height, _)| *first_height <= height);
         let (_, validators) = started_epochs
             .checked_sub(1)
-            .and_then(|index| self.validator_sets.get(index))
+            .and_then(|index| self.validator_sets_by_start_height.get(index))
             .ok_or(RepairFault::OtherProof)?;
 
         match proof {
@@ -270,7 +280,10 @@ impl AncestryVerifier {
                 // This block is final because a signed epoch record names it, not by a commit
                 // certificate. `EpochTransitionVerifier` has already established whether an epoch begins
                 // here, so only the record's signature by the chain's authority is left to verify.
-                let known_sets = self.validator_sets.iter().map(|(_, set)| set);
+                let known_sets = self
+                    .validator_sets_by_start_height
+                    .iter()
+                    .map(|(_, set)| set);
                 if !begins_epoch
                     || !is_signed_by_authority(&self.spec, validators, known_sets, signed)
                 {

@@ -107,7 +107,7 @@ impl BlockImporter<'_> {
                 // The block's proof is an epoch record that should make it final ("adopt" it). But
                 // `apply_record` can succeed without appending the block, for example if the record
                 // is already in force. So check that the tip has reached this height.
-                let outcome = self.apply_record(height, signed, Some(&raw.block))?;
+                let outcome = self.apply_record(height, signed, Some(&raw.encoded_block))?;
                 if outcome.is_ok() && self.chain.tip().height() != height {
                     return Ok(Err(ImportRejection::NotAdopted(height)));
                 }
@@ -123,7 +123,8 @@ impl BlockImporter<'_> {
     pub fn replay(&self, blocks: &[RawBlock]) -> Result<(), ReplayError> {
         for raw in blocks {
             self.apply(raw, |_| {
-                let block = Block::decode(&raw.block, self.chain.spec().chain.id, &|_| None)?;
+                let block =
+                    Block::decode(&raw.encoded_block, self.chain.spec().chain.id, &|_| None)?;
                 Ok(self.chain.execute(block, &NoTimeLimit))
             })??;
         }
@@ -158,7 +159,7 @@ impl BlockImporter<'_> {
         let height = certificate.height;
         let proven_hash = B256::from(certificate.block_hash.0);
         let spec = self.chain.spec();
-        if let Err(why) = certificate.verify(&spec.chain, &self.chain.tip().validators) {
+        if let Err(why) = certificate.verify(&spec.chain, &self.chain.tip().next_block_validators) {
             return Ok(Err(ImportRejection::Certificate { height, cause: why }));
         }
 

@@ -123,7 +123,7 @@ impl Backfill {
                 Ok(None) | Err(StorageError::Damaged { .. }) => break,
                 Err(error) => return Err(error),
             };
-            if stored.hash != lowest.parent_hash || stored.receipts_lost {
+            if stored.hash != lowest.parent_hash || stored.are_receipts_lost {
                 break;
             }
             let Some(proof) = stored.proof else {
@@ -141,14 +141,14 @@ impl Backfill {
                 .sum::<u64>();
 
             // State sync writes the blocks that begin epochs to the block log without receipts.
-            // Such a block passes the `receipts_lost` check above only if it has no transactions.
+            // Such a block passes the `are_receipts_lost` check above only if it has no transactions.
             // Write it to the log again, this time with its empty list of receipts.
             let must_log_again =
                 begins_epoch(&stored.block.header, &proof) && transactions.is_empty();
             batch.push(VerifiedOldBlock {
                 encoded_block_to_store: must_log_again.then(|| stored.block.encode().into()),
                 block: stored.block,
-                has_senders: true,
+                are_all_senders_recovered: true,
                 hash: stored.hash,
                 proof,
                 receipts: Some(stored.receipts),
@@ -258,7 +258,7 @@ fn parent_hash_of(inner: &SharedChainState, height: Height) -> Result<B256, Stor
     };
 
     let refused = |why: RepairFault| StorageError::Repair { height, why };
-    let header = read_header(&raw.block).map_err(|why| refused(why.into()))?;
+    let header = read_header(&raw.encoded_block).map_err(|why| refused(why.into()))?;
     Ok(header.parent_hash)
 }
 
@@ -308,7 +308,7 @@ fn add_older_blocks(
             && inner.layered_state.height_of(&verified.hash)? == Some(height);
 
         if let Some(bytes) = &verified.encoded_block_to_store {
-            let senders: Vec<_> = if verified.has_senders {
+            let senders: Vec<_> = if verified.are_all_senders_recovered {
                 transactions.iter().map(|tx| tx.sender()).collect()
             } else {
                 Vec::new()

@@ -53,7 +53,7 @@ struct CachedBlock {
     block: Arc<StoredBlock>,
     size_bytes: usize,
     /// Value of the cache's access counter when the block was last read or inserted.
-    last_access: u64,
+    last_access_number: u64,
 }
 
 /// An LRU cache with a limit in bytes. The most recently used block stays even if it exceeds the
@@ -88,8 +88,9 @@ impl BlockCache {
     pub(super) fn get(&mut self, height: u64) -> Option<Arc<StoredBlock>> {
         self.access_counter += 1;
         let cached = self.blocks_by_height.get_mut(&height)?;
-        self.heights_by_last_access.remove(&cached.last_access);
-        cached.last_access = self.access_counter;
+        self.heights_by_last_access
+            .remove(&cached.last_access_number);
+        cached.last_access_number = self.access_counter;
         self.heights_by_last_access
             .insert(self.access_counter, height);
         Some(Arc::clone(&cached.block))
@@ -119,7 +120,7 @@ impl BlockCache {
         let cached = CachedBlock {
             block,
             size_bytes,
-            last_access: self.access_counter,
+            last_access_number: self.access_counter,
         };
         self.heights_by_last_access
             .insert(self.access_counter, height);
@@ -136,7 +137,8 @@ impl BlockCache {
 
     pub(super) fn remove(&mut self, height: u64) {
         if let Some(cached) = self.blocks_by_height.remove(&height) {
-            self.heights_by_last_access.remove(&cached.last_access);
+            self.heights_by_last_access
+                .remove(&cached.last_access_number);
             self.used_bytes -= cached.size_bytes;
         }
     }

@@ -67,12 +67,12 @@ impl Chain {
 
     /// Returns the last block that is durable and visible.
     pub fn head(&self) -> Arc<Head> {
-        Arc::clone(&self.shared.head.borrow())
+        Arc::clone(&self.shared.durable_head.borrow())
     }
 
     /// Subscribes to changes of the head.
     pub fn subscribe(&self) -> watch::Receiver<Arc<Head>> {
-        self.shared.head.subscribe()
+        self.shared.durable_head.subscribe()
     }
 
     /// Returns the last block that is applied. It may not be durable yet.
@@ -97,7 +97,7 @@ impl Chain {
         // A discarded checkpoint shows that this node once reached its height. Ignore that height
         // once a later epoch has started: by then the chain has either passed it, or abandoned the
         // checkpoint's blocks.
-        if self.head().validators.epoch() > discarded_epoch {
+        if self.head().next_block_validators.epoch() > discarded_epoch {
             logged_height
         } else {
             logged_height.max(discarded_height)
@@ -394,7 +394,7 @@ impl Chain {
             return Ok(shared.spec.genesis_params().into());
         }
 
-        let cached = *shared.params_cache.lock();
+        let cached = *shared.params_at_block_cache.lock();
         if let Some((block_hash, schedule)) = cached
             && block_hash == head.hash
         {
@@ -402,7 +402,7 @@ impl Chain {
         }
 
         let schedule = params_schedule(&shared.spec, &shared.state_at(head.header.number))?;
-        *shared.params_cache.lock() = Some((head.hash, schedule));
+        *shared.params_at_block_cache.lock() = Some((head.hash, schedule));
         Ok(schedule)
     }
 
@@ -462,7 +462,7 @@ impl Chain {
 
         let mut verifier = StoredProofVerifier::new(self);
         for (index, raw) in blocks.iter().enumerate() {
-            if let Err(error) = verifier.verify(&raw.block, &raw.proof) {
+            if let Err(error) = verifier.verify(&raw.encoded_block, &raw.proof) {
                 if index == 0 || error.is_fatal() {
                     return Err(error);
                 }
@@ -582,7 +582,7 @@ impl Chain {
             overlay_bytes: overlay.bytes,
             oldest_state_height: self.oldest_state().0,
             cached_blocks,
-            cached_bytes,
+            cached_block_bytes: cached_bytes,
             block_log_bytes: self.shared.block_log.total_bytes(),
         }
     }

@@ -327,7 +327,7 @@ impl CheckpointScheduler<'_> {
 
         // Do not checkpoint a tip that is not published (synced to disk) yet. A crash could lose
         // its block, and leave the checkpoint ahead of the block log.
-        if tip.head.height_and_epoch() != self.shared.head.borrow().height_and_epoch() {
+        if tip.head.height_and_epoch() != self.shared.durable_head.borrow().height_and_epoch() {
             return Ok(None);
         }
         let Some(changes) = self.shared.layered_state.freeze() else {

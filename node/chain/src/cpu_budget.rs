@@ -18,7 +18,7 @@ pub struct CpuBudget {
     /// The value of the thread's CPU clock at which the budget is used up.
     cpu_deadline: Duration,
     /// When the CPU clock was last read, and how much of the budget remained then.
-    last_clock_reading: Cell<(Instant, Duration)>,
+    last_check_and_remaining_budget: Cell<(Instant, Duration)>,
 }
 
 impl CpuBudget {
@@ -26,20 +26,20 @@ impl CpuBudget {
     pub fn new(cpu_time: Duration) -> Self {
         Self {
             cpu_deadline: thread_cpu_time() + cpu_time,
-            last_clock_reading: Cell::new((Instant::now(), cpu_time)),
+            last_check_and_remaining_budget: Cell::new((Instant::now(), cpu_time)),
         }
     }
 
     /// Returns the remaining CPU time, accurate to a millisecond.
     pub fn remaining(&self) -> Duration {
         let now = Instant::now();
-        let (last_read_at, last_remaining) = self.last_clock_reading.get();
+        let (last_read_at, last_remaining) = self.last_check_and_remaining_budget.get();
         if now - last_read_at < READ_INTERVAL {
             return last_remaining;
         }
 
         let remaining = self.cpu_deadline.saturating_sub(thread_cpu_time());
-        self.last_clock_reading.set((now, remaining));
+        self.last_check_and_remaining_budget.set((now, remaining));
         remaining
     }
 }

@@ -124,7 +124,7 @@ pub struct StateDumpCounts {
     /// Number of accounts.
     pub accounts: u64,
     /// Number of storage slots in all accounts.
-    pub slots: u64,
+    pub storage_slots: u64,
 }
 
 /// Writes the state at the head as `geth dump` does.

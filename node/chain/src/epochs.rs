@@ -37,7 +37,7 @@ impl Head {
     ) -> BlockMembership<'a> {
         let due_record = match (
             self.record_awaiting_next_block.as_deref(),
-            self.previous_validators.as_deref(),
+            self.ended_epoch_validators.as_deref(),
         ) {
             (Some(signed), Some(succeeded)) => Some(DueEpochRecord {
                 signed_record: signed,
@@ -52,7 +52,7 @@ impl Head {
         };
 
         BlockMembership {
-            validators: &self.validators,
+            validators: &self.next_block_validators,
             record_due_in_block: due_record,
         }
     }
@@ -60,7 +60,7 @@ impl Head {
     /// Returns the height, and the epoch that governs the next block. Together they order the heads
     /// of a chain: a recovery or forced record changes the epoch without adding a block.
     pub(super) fn height_and_epoch(&self) -> (u64, axolotl_common::Epoch) {
-        (self.header.number, self.validators.epoch())
+        (self.header.number, self.next_block_validators.epoch())
     }
 }
 
@@ -123,11 +123,14 @@ impl Tip {
             header: block.header.clone(),
             hash,
             certificate: proof.certificate().cloned(),
-            validators: Arc::clone(&self.head.validators),
-            previous_validators: None,
+            next_block_validators: Arc::clone(&self.head.next_block_validators),
+            ended_epoch_validators: None,
             record_awaiting_next_block: None,
             block_builder: builder_of(&block.header),
-            authority_generation: self.head.authority_generation.max(carried_generation),
+            highest_authority_generation: self
+                .head
+                .highest_authority_generation
+                .max(carried_generation),
         };
         let mut new_tip = Self {
             head: Arc::new(head),
@@ -154,8 +157,8 @@ impl Tip {
 
     /// Returns this tip with its authority generation raised to at least the given one.
     pub(super) fn with_min_generation(mut self, generation: u64) -> Self {
-        if generation > self.head.authority_generation {
-            Arc::make_mut(&mut self.head).authority_generation = generation;
+        if generation > self.head.highest_authority_generation {
+            Arc::make_mut(&mut self.head).highest_authority_generation = generation;
         }
         self
     }
@@ -163,8 +166,8 @@ impl Tip {
     /// Returns a tip at the same block, above which the epoch of `set` begins.
     fn governed_by(&self, set: ValidatorSet, due_record: Option<Arc<SignedRecord>>) -> Self {
         let head = Head {
-            validators: Arc::new(set.clone()),
-            previous_validators: Some(Arc::clone(&self.head.validators)),
+            next_block_validators: Arc::new(set.clone()),
+            ended_epoch_validators: Some(Arc::clone(&self.head.next_block_validators)),
             record_awaiting_next_block: due_record,
             ..(*self.head).clone()
         };
@@ -176,8 +179,8 @@ impl Tip {
 
     /// Returns whether a record, which must be verified already, takes effect directly on this tip.
     pub(super) fn is_next_record(&self, record: &EpochRecord) -> bool {
-        let validators = &self.head.validators;
-        record.base_height == self.head.height()
+        let validators = &self.head.next_block_validators;
+        record.starts_after_height == self.head.height()
             && record.number > validators.epoch()
             && record.predecessor_hash == validators.record_hash()
     }
@@ -186,8 +189,8 @@ impl Tip {
     /// epochs alone: the epoch of `other` must be one of this chain's. An earlier epoch is
     /// assumed to match if this tip does not hold its validator set, as happens with old ones.
     pub(super) fn may_descend_from(&self, other: &Self) -> bool {
-        let other_set = &other.head.validators;
-        let has_reached_epoch = self.head.validators.epoch() >= other_set.epoch();
+        let other_set = &other.head.next_block_validators;
+        let has_reached_epoch = self.head.next_block_validators.epoch() >= other_set.epoch();
         let agrees_on_epoch = self
             .validator_sets
             .get(&other_set.epoch())
@@ -202,11 +205,11 @@ impl Tip {
             header: spec.genesis_block.header.clone(),
             hash: spec.genesis_block_hash(),
             certificate: None,
-            validators: Arc::new(set.clone()),
-            previous_validators: None,
+            next_block_validators: Arc::new(set.clone()),
+            ended_epoch_validators: None,
             record_awaiting_next_block: None,
             block_builder: None,
-            authority_generation: 0,
+            highest_authority_generation: 0,
         };
         Self {
             head: Arc::new(head),
@@ -223,9 +226,9 @@ impl Tip {
             header: head.header.clone(),
             block_log_end: log_position,
             validator_sets: (*self.validator_sets).clone(),
-            newest_epoch_starts_at_next_block: head.previous_validators.is_some(),
+            newest_epoch_starts_at_next_block: head.ended_epoch_validators.is_some(),
             record_due_in_next_block: head.record_awaiting_next_block.as_deref().cloned(),
-            authority_generation: head.authority_generation,
+            highest_authority_generation: head.highest_authority_generation,
         }
     }
 
@@ -250,11 +253,11 @@ impl Tip {
             header: checkpoint.header.clone(),
             hash: checkpoint.block_hash,
             certificate: proof.and_then(|proof| proof.certificate().cloned()),
-            validators: Arc::new(validators.clone()),
-            previous_validators: previous_validators.cloned().map(Arc::new),
+            next_block_validators: Arc::new(validators.clone()),
+            ended_epoch_validators: previous_validators.cloned().map(Arc::new),
             record_awaiting_next_block: checkpoint.record_due_in_next_block.clone().map(Arc::new),
             block_builder: builder_of(&checkpoint.header).filter(|_| !is_genesis),
-            authority_generation: checkpoint.authority_generation,
+            highest_authority_generation: checkpoint.highest_authority_generation,
         };
         Ok(Self {
             head: Arc::new(head),

@@ -63,7 +63,7 @@ impl BlockResults {
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct BlockFeedFrame {
     /// Whether the node had no later block when it sent the frame.
-    pub is_at_head: bool,
+    pub is_sender_at_head: bool,
     /// The blocks, oldest first. A frame without blocks is a heartbeat.
     pub blocks: Vec<ServedBlock>,
 }
@@ -196,7 +196,7 @@ impl BlockFeed {
         }
 
         let frame = BlockFeedFrame {
-            is_at_head: self.is_at_head,
+            is_sender_at_head: self.is_at_head,
             blocks: blocks.into_iter().map(Into::into).collect(),
         };
         let mut bytes = frame.encode();

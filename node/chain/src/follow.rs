@@ -90,7 +90,7 @@ pub(crate) struct EpochTransitionVerifier {
     spec: Arc<ChainSpec>,
     tip: Tip,
     /// The last block that was followed; `None` at the genesis.
-    last_block: Option<RawBlock>,
+    last_verified_block: Option<RawBlock>,
     timelines: TimelineAncestry,
 }
 
@@ -101,7 +101,7 @@ impl EpochTransitionVerifier {
         Self {
             spec,
             tip,
-            last_block: None,
+            last_verified_block: None,
             timelines: TimelineAncestry::default(),
         }
     }
@@ -125,7 +125,7 @@ impl EpochTransitionVerifier {
     /// # Errors
     /// See [`EpochTransitionFault`].
     pub(crate) fn follow(&mut self, raw: &RawBlock) -> Result<Block, EpochTransitionFault> {
-        let block = Block::decode(&raw.block, self.spec.chain.id, &|_| None)?;
+        let block = Block::decode(&raw.encoded_block, self.spec.chain.id, &|_| None)?;
         self.follow_decoded(raw, block)
     }
 
@@ -178,13 +178,18 @@ impl EpochTransitionVerifier {
         if raw.proof.block() != Some(Hash(hash.0)) || raw.proof.height() != height {
             return Err(EpochTransitionFault::ProofMismatch(height));
         }
-        let validators = &parent_tip.head.validators;
+        let validators = &parent_tip.head.next_block_validators;
         match &raw.proof {
             FinalityProof::Certificate(certificate) => certificate
                 .verify(&spec.chain, validators)
                 .map_err(|why| EpochTransitionFault::Certificate { height, why })?,
             FinalityProof::Record(signed) => {
-                if !self.record_takes_effect(&parent_tip, signed, Some(&raw.block), height)? {
+                if !self.record_takes_effect(
+                    &parent_tip,
+                    signed,
+                    Some(&raw.encoded_block),
+                    height,
+                )? {
                     return Err(EpochTransitionFault::ProofMismatch(height));
                 }
                 timelines.note_record(&spec.chain, &signed.record);
@@ -206,7 +211,7 @@ impl EpochTransitionVerifier {
         }
 
         self.tip = parent_tip.after_block(spec, &block, hash, &raw.proof);
-        self.last_block = Some(raw.clone());
+        self.last_verified_block = Some(raw.clone());
         self.timelines = timelines;
         Ok(block)
     }
@@ -228,20 +233,20 @@ impl EpochTransitionVerifier {
             .epoch_records
             .iter()
             .cloned()
-            .partition(|signed| signed.record.base_height == height);
+            .partition(|signed| signed.record.starts_after_height == height);
 
         let already_followed = self
-            .last_block
+            .last_verified_block
             .clone()
             .filter(|last| last.proof.height() == height);
         let (block, mut verified) = match already_followed {
             // This block was already verified, so keep the proof from that time. The proof in `raw`
             // is unchecked and may be forged.
             Some(followed) => {
-                if followed.block != raw.block {
+                if followed.encoded_block != raw.encoded_block {
                     return Err(EpochTransitionFault::OutOfOrder(height));
                 }
-                let block = Block::decode(&followed.block, self.spec.chain.id, &|_| None)?;
+                let block = Block::decode(&followed.encoded_block, self.spec.chain.id, &|_| None)?;
                 (block, followed)
             }
             None => {
@@ -331,7 +336,8 @@ impl EpochWalkDryRun {
     /// If the block does not follow from those before it.
     pub fn end_at(mut self, raw: &RawBlock) -> Result<(Epoch, Vec<B256>), EpochTransitionFault> {
         let (_, verified) = self.epoch_verifier.end_at(raw)?;
-        let epoch = verified.vouching_epoch_given(&self.epoch_verifier.tip().head.validators);
+        let epoch =
+            verified.vouching_epoch_given(&self.epoch_verifier.tip().head.next_block_validators);
         Ok((epoch, self.epoch_start_block_hashes))
     }
 }
@@ -405,11 +411,11 @@ impl Tip {
             },
             hash: header.parent_hash,
             certificate: None,
-            validators: Arc::clone(&self.head.validators),
-            previous_validators: None,
+            next_block_validators: Arc::clone(&self.head.next_block_validators),
+            ended_epoch_validators: None,
             record_awaiting_next_block: None,
             block_builder: None,
-            authority_generation: self.head.authority_generation,
+            highest_authority_generation: self.head.highest_authority_generation,
         };
         Some(Self {
             head: Arc::new(head),
@@ -429,8 +435,8 @@ impl Tip {
             authorities: &spec.authorities,
             head_height: head.height(),
             head_hash: Hash(head.hash.0),
-            validators: &head.validators,
-            previous_validators: head.previous_validators.as_deref(),
+            validators: &head.next_block_validators,
+            previous_validators: head.ended_epoch_validators.as_deref(),
             recent_validator_sets: &self.validator_sets,
             block_hash_at,
         }

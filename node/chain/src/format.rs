@@ -16,7 +16,7 @@ use super::{SharedChainState, StorageError};
 /// the state is not read again for each block.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OldestReleaseOfEpoch {
-    record_hash: Hash,
+    epoch_record_hash: Hash,
     release: Option<OldestRelease>,
 }
 
@@ -46,11 +46,11 @@ pub(super) fn enable_compact_formats_if_allowed(
 /// would otherwise mistake what they cannot read for corruption, and replace the state store.
 fn mark_oldest_release(shared: &SharedChainState) -> Result<Option<OldestRelease>, StorageError> {
     let tip = Arc::clone(&shared.tip().head);
-    let record_hash = tip.validators.record_hash();
+    let record_hash = tip.next_block_validators.record_hash();
 
     let mut cache = shared.oldest_release_cache.lock();
     if let Some(cached) = *cache
-        && cached.record_hash == record_hash
+        && cached.epoch_record_hash == record_hash
     {
         return Ok(cached.release);
     }
@@ -69,12 +69,12 @@ fn mark_oldest_release(shared: &SharedChainState) -> Result<Option<OldestRelease
 
     if let Some(release) = release {
         let access = &shared.options.disk_access_mode;
-        access.if_writable(|| note_oldest_release(&shared.dir, release))?;
+        access.if_writable(|| note_oldest_release(&shared.data_dir, release))?;
     }
 
     // If the state could not be read, the next call tries again.
     *cache = params_at_tip.map(|_| OldestReleaseOfEpoch {
-        record_hash,
+        epoch_record_hash: record_hash,
         release,
     });
     Ok(release)

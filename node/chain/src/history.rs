@@ -29,9 +29,11 @@ pub struct ChainEndSummary {
     /// Time of the last block, in seconds since 1970.
     pub timestamp: u64,
     /// The epoch of the next block.
-    pub epoch: Epoch,
+    #[serde(rename = "epoch")]
+    pub next_block_epoch: Epoch,
     /// That epoch's validators.
-    pub validators: Vec<Member>,
+    #[serde(rename = "validators")]
+    pub next_block_validators: Vec<Member>,
     /// Number of validators that decide a block.
     pub quorum: usize,
     /// Number of surviving validators that a recovery without data loss needs.
@@ -41,13 +43,14 @@ pub struct ChainEndSummary {
     #[serde(rename = "generation")]
     pub authority_generation: u64,
     /// The owners, if the chain has any.
-    pub ownership: Option<Ownership>,
+    #[serde(rename = "ownership")]
+    pub chain_ownership: Option<Ownership>,
 }
 
 impl ChainEndSummary {
     /// Returns this position as a frontier, for comparison with other copies of the chain.
     pub fn frontier(&self) -> Frontier {
-        Frontier::new(self.epoch, self.height)
+        Frontier::new(self.next_block_epoch, self.height)
             .with_hash(self.hash)
             .with_timeline(self.timelines.current().first_epoch)
     }
@@ -57,7 +60,8 @@ impl ChainEndSummary {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeldBlocks {
     /// The oldest block: every block from this height on is held.
-    pub oldest_block: Height,
+    #[serde(rename = "oldest_block")]
+    pub oldest_block_height: Height,
     /// Where the blocks end.
     #[serde(rename = "position")]
     pub chain_end: ChainEndSummary,
@@ -70,7 +74,7 @@ impl HeldBlocks {
     /// If one of those blocks is damaged.
     pub fn of(chain: &Chain) -> Result<Self, ReplayError> {
         Ok(Self {
-            oldest_block: chain.oldest_block(),
+            oldest_block_height: chain.oldest_block(),
             chain_end: HistoryVerifier::up_to(chain, chain.head().height())?.position(),
         })
     }
@@ -123,7 +127,7 @@ impl HistoryVerifier {
     pub fn follow(&mut self, raw: &RawBlock) -> Result<(), EpochTransitionFault> {
         // Do not recover the transactions' senders from their signatures. That would be most of the
         // work, and the block's commit certificate already proves the transactions.
-        let block = Block::decode_with(&raw.block, |encoded| {
+        let block = Block::decode_with(&raw.encoded_block, |encoded| {
             let mut transactions = Vec::new();
             for (index, bytes) in encoded.iter().enumerate() {
                 let tx = Transaction::from_stored(bytes, Address::ZERO)
@@ -145,7 +149,7 @@ impl HistoryVerifier {
         raw: &RawBlock,
         receipts: &[u8],
     ) -> Result<(), EpochTransitionFault> {
-        let block = ancestry::decode_final_block(self.0.spec(), &raw.block, false)?;
+        let block = ancestry::decode_final_block(self.0.spec(), &raw.encoded_block, false)?;
 
         // The receipts of a block without transactions may be stored as no bytes at all.
         let is_empty = block.transactions.is_empty() && receipts.is_empty();
@@ -161,19 +165,19 @@ impl HistoryVerifier {
     /// Returns where the verified blocks end.
     pub fn position(&self) -> ChainEndSummary {
         let head = &self.0.tip().head;
-        let set = &head.validators;
+        let set = &head.next_block_validators;
         ChainEndSummary {
             genesis_hash: self.0.spec().chain.genesis_hash,
             timelines: self.timelines().clone(),
             height: head.height(),
             hash: Hash(head.hash.0),
             timestamp: head.header.timestamp,
-            epoch: set.epoch(),
-            validators: set.members().to_vec(),
+            next_block_epoch: set.epoch(),
+            next_block_validators: set.members().to_vec(),
             quorum: set.quorum(),
             min_survivors_for_recovery: min_survivors(set),
-            authority_generation: head.authority_generation,
-            ownership: set.ownership().cloned(),
+            authority_generation: head.highest_authority_generation,
+            chain_ownership: set.ownership().cloned(),
         }
     }
 }

@@ -29,7 +29,7 @@ pub struct AddressTransactions {
     /// Lowest height from which no transaction is missing.
     pub complete_from_height: Height,
     /// The block height and the index of each transaction.
-    pub heights_and_indexes: Vec<(Height, usize)>,
+    pub heights_and_transaction_indexes: Vec<(Height, usize)>,
 }
 
 /// Searches the indexes of transactions, addresses and logs. Returned by [`Chain::indexes`].
@@ -122,7 +122,7 @@ impl ChainIndexes<'_> {
 
         Ok(Some(AddressTransactions {
             complete_from_height: Height(indexed_from).max(oldest_block),
-            heights_and_indexes: stored_positions
+            heights_and_transaction_indexes: stored_positions
                 .into_iter()
                 .map(|(height, index)| (Height(height), index as usize))
                 .collect(),

@@ -68,9 +68,9 @@ struct LayerStack {
     /// Number of blocks in the active layer.
     active_layer_block_count: u64,
     /// Gas that the blocks in the active layer used.
-    active_layer_gas: u64,
+    active_layer_gas_used: u64,
     /// Gas that the blocks in the frozen layer used.
-    frozen_layer_gas: u64,
+    frozen_layer_gas_used: u64,
     active_layer: PendingChanges,
     frozen_layer: Option<Arc<PendingChanges>>,
     cached_checkpoint_state: Arc<CachedCheckpointState>,
@@ -162,8 +162,8 @@ impl LayeredState {
         let stack = LayerStack {
             tip_height: base.height(),
             active_layer_block_count: 0,
-            active_layer_gas: 0,
-            frozen_layer_gas: 0,
+            active_layer_gas_used: 0,
+            frozen_layer_gas_used: 0,
             active_layer: PendingChanges::default(),
             frozen_layer: None,
             cached_checkpoint_state: Arc::new(CachedCheckpointState::new(base, trie_cache_bytes)),
@@ -260,8 +260,8 @@ impl LayeredState {
     pub(super) fn gas_above_base(&self) -> u64 {
         let stack = self.read();
         stack
-            .active_layer_gas
-            .saturating_add(stack.frozen_layer_gas)
+            .active_layer_gas_used
+            .saturating_add(stack.frozen_layer_gas_used)
     }
 
     /// Returns the size of the active layer.
@@ -297,7 +297,7 @@ impl LayeredState {
         let mut stack = self.write();
         stack.tip_height += 1;
         stack.active_layer_block_count += 1;
-        stack.active_layer_gas = stack.active_layer_gas.saturating_add(header.gas_used);
+        stack.active_layer_gas_used = stack.active_layer_gas_used.saturating_add(header.gas_used);
 
         let active = &mut stack.active_layer;
         active.add(diff);
@@ -341,8 +341,8 @@ impl LayeredState {
 
         let frozen = Arc::new(std::mem::take(&mut stack.active_layer));
         stack.active_layer_block_count = 0;
-        stack.frozen_layer_gas = stack.active_layer_gas;
-        stack.active_layer_gas = 0;
+        stack.frozen_layer_gas_used = stack.active_layer_gas_used;
+        stack.active_layer_gas_used = 0;
         stack.frozen_layer = Some(Arc::clone(&frozen));
         Some(frozen)
     }
@@ -369,7 +369,7 @@ impl LayeredState {
             .iter()
             .take_while(|reverse| reverse.height <= checkpoint_height)
             .count();
-        stack.frozen_layer_gas = 0;
+        stack.frozen_layer_gas_used = 0;
         let old_frozen = stack.frozen_layer.take();
         let old_reverse_diffs: Vec<_> = stack.reverse_diffs.drain(..written_blocks).collect();
         let old_base = std::mem::replace(&mut stack.cached_checkpoint_state, new_base);

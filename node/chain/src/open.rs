@@ -155,9 +155,9 @@ pub(super) fn reopen_from_genesis(
     shared: &SharedChainState,
     genesis: &GenesisState,
 ) -> Result<SharedChainState, StorageError> {
-    let store_path = shared.dir.join(READ_ONLY_REBUILD_FILE);
+    let store_path = shared.data_dir.join(READ_ONLY_REBUILD_FILE);
     try_open(
-        &shared.dir,
+        &shared.data_dir,
         &store_path,
         &shared.spec,
         genesis,
@@ -190,7 +190,7 @@ fn try_open(
 ) -> Result<SharedChainState, OpenFailure> {
     let store = open_store(store_path, &options)?
         .with_origin(spec.origin())
-        .with_addresses(options.indexes_by_address)?;
+        .with_addresses(options.should_index_by_address)?;
     let store_damage = store.found_damage();
 
     // Damage in the store can surface as any error, such as a failed replay. So if the store has
@@ -284,10 +284,10 @@ fn open_with_store(
 
     let shared = SharedChainState {
         spec: Arc::clone(spec),
-        dir: dir.to_owned(),
+        data_dir: dir.to_owned(),
         options,
         layered_state: layers,
-        lacks_state: AtomicBool::new(lacks_state),
+        is_awaiting_state_sync: AtomicBool::new(lacks_state),
         block_log_height_at_open: block_log.top(),
         block_log_scan_offset_at_open: checkpoint.block_log_end,
         highest_discarded_checkpoint: read_discarded_checkpoint(dir)?,
@@ -295,11 +295,11 @@ fn open_with_store(
         are_replaced_stores_deleted: AtomicBool::new(false),
         block_log: Arc::new(block_log),
         tip_lock: RwLock::default(),
-        head: watch::Sender::new(Arc::clone(&tip.head)),
-        tip: RwLock::new(tip),
+        durable_head: watch::Sender::new(Arc::clone(&tip.head)),
+        applied_tip: RwLock::new(tip),
         cores: Cores::available(),
         block_cache: Mutex::new(BlockCache::new(options.block_cache_bytes)),
-        params_cache: Mutex::default(),
+        params_at_block_cache: Mutex::default(),
         oldest_release_cache: Mutex::default(),
         served_checkpoints: Mutex::default(),
         oldest_block_lock: Mutex::default(),
@@ -416,7 +416,7 @@ pub(super) fn build_state(
     }
 
     let store = shared.layered_state.store();
-    let base = write_genesis(&store, &shared.dir, &shared.spec, genesis)
+    let base = write_genesis(&store, &shared.data_dir, &shared.spec, genesis)
         .map_err(OpenFailure::after_rebuild)?;
     shared.layered_state.refresh_base(base);
     shared.mark_state_present();
@@ -435,7 +435,7 @@ fn genesis_block(spec: &ChainSpec) -> StoredBlock {
         hash: spec.genesis_block_hash(),
         receipts: Vec::new(),
         proof: None,
-        receipts_lost: false,
+        are_receipts_lost: false,
     }
 }
 
@@ -578,7 +578,7 @@ fn replay_block(
 
     // If receipts or revert reasons are missing, write the block again with the results just
     // computed. State sync, for example, stores the blocks that begin epochs without receipts.
-    if stored.receipts_lost || has_lost_failures {
+    if stored.are_receipts_lost || has_lost_failures {
         shared.log_executed_block(&executed, &proof)?;
         shared.block_log.sync()?;
     }
@@ -632,7 +632,7 @@ fn activate_stored_records_and_set_head(shared: &SharedChainState) -> Result<(),
         }
     }
 
-    shared.head.send_replace(Arc::clone(&tip.head));
+    shared.durable_head.send_replace(Arc::clone(&tip.head));
     shared.set_tip(tip);
     Ok(())
 }
@@ -653,7 +653,7 @@ fn restore_carried_record(shared: &SharedChainState, block: &Block) -> Result<()
 
 /// Removes the staged draft if the chain has reached or passed its epoch.
 pub(super) fn clear_obsolete_draft(shared: &SharedChainState) -> Result<(), StorageError> {
-    let epoch_in_force = shared.tip().head.validators.epoch();
+    let epoch_in_force = shared.tip().head.next_block_validators.epoch();
     let mut draft_store = shared.recovery_draft_store.lock();
     match draft_store.get() {
         Some(staged) if staged.draft.number <= epoch_in_force => draft_store.clear(),
@@ -673,7 +673,7 @@ pub(super) fn decode_stored_block(
     let proof = matching_proof(record, block.header.number, hash).map_err(as_damage)?;
 
     Ok(StoredBlock {
-        receipts_lost: receipts.is_none() && !block.transactions.is_empty(),
+        are_receipts_lost: receipts.is_none() && !block.transactions.is_empty(),
         block,
         hash,
         receipts: receipts.unwrap_or_default(),

@@ -120,10 +120,10 @@ impl BlockReader {
         }
     }
 
-    /// Returns whether the block's receipts are missing: see [`StoredBlock::receipts_lost`].
+    /// Returns whether the block's receipts are missing: see [`StoredBlock::are_receipts_lost`].
     pub fn receipts_lost(&self) -> bool {
         match &self.0 {
-            DecodedOrEncodedBlock::Decoded(stored) => stored.receipts_lost,
+            DecodedOrEncodedBlock::Decoded(stored) => stored.are_receipts_lost,
             DecodedOrEncodedBlock::Encoded(block) => {
                 block.block_log_record.encoded_receipts().is_none()
             }

@@ -147,7 +147,7 @@ impl LightBlock {
         }
 
         let records = raw.epoch_records.iter().map(|signed| to_borsh(&**signed));
-        let without_transactions = Block::decode_with(&raw.block, |_| Ok(Vec::new()))?;
+        let without_transactions = Block::decode_with(&raw.encoded_block, |_| Ok(Vec::new()))?;
         Ok(Self {
             epoch_records: records.collect(),
             rlp_without_transactions: without_transactions.encode().into(),
@@ -165,7 +165,7 @@ impl LightBlock {
             .map_err(ProofError::malformed)?;
         let raw = RawBlock {
             epoch_records: records,
-            block: self.rlp_without_transactions.clone(),
+            encoded_block: self.rlp_without_transactions.clone(),
             proof: borsh::from_slice(&self.finality_proof).map_err(ProofError::malformed)?,
         };
 

@@ -156,7 +156,7 @@ impl RecoveryRecordStore {
     fn add_to_index(&mut self, signed: Arc<SignedRecord>) {
         let epoch = signed.record.number;
         self.stored_base_heights_and_epochs
-            .insert((signed.record.base_height, epoch));
+            .insert((signed.record.starts_after_height, epoch));
 
         let is_newest = self
             .newest_record
@@ -183,7 +183,7 @@ impl RecoveryRecordStore {
 
     /// Stores a record that came with a block, unless it is stored already.
     pub(super) fn put_if_absent(&mut self, signed: &SignedRecord) -> Result<(), StorageError> {
-        let key = (signed.record.base_height, signed.record.number);
+        let key = (signed.record.starts_after_height, signed.record.number);
         if self.stored_base_heights_and_epochs.contains(&key) {
             return Ok(());
         }

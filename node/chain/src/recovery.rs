@@ -162,14 +162,14 @@ impl RecoveryRecords<'_> {
         // one saved with the record's draft, provided that draft and record name the same block
         // hash.
         let base_hash = record
-            .handover
+            .lost_epoch_handover
             .as_ref()
             .map(|handover| handover.base_block_hash);
         let staged = self.shared.recovery_draft_store.lock().get();
         let staged_block = staged.as_ref().and_then(|staged| {
             let staged_base_hash = staged
                 .draft
-                .handover
+                .lost_epoch_handover
                 .as_ref()
                 .map(|handover| handover.base_block_hash);
             let block = staged.adopted_block.as_ref()?;
@@ -208,7 +208,7 @@ impl RecoveryRecords<'_> {
         drop(tip_guard);
 
         tracing::warn!(
-            epoch = %record.number, kind = ?record.kind, base = %record.base_height,
+            epoch = %record.number, kind = ?record.kind, base = %record.starts_after_height,
             block = ?base_hash, adopted = adopts_block,
             "a record that was not decided by consensus is now in force"
         );
@@ -217,7 +217,10 @@ impl RecoveryRecords<'_> {
 
         // If the record finalised a block, `apply` above has put that block into the cache.
         let adopted = if adopts_block {
-            self.shared.block_cache.lock().get(record.base_height.0)
+            self.shared
+                .block_cache
+                .lock()
+                .get(record.starts_after_height.0)
         } else {
             None
         };

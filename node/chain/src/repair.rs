@@ -30,7 +30,7 @@ const MAX_SEARCHED_BLOCKS: usize = 4_096;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnverifiedBlock {
     /// The encoded block.
-    pub block: Bytes,
+    pub encoded_block: Bytes,
     /// Proof that the block is final.
     pub proof: FinalityProof,
     /// The receipts, as [`Chain::raw_receipts`] returns them; `None` if no source has them.
@@ -62,7 +62,7 @@ impl UnverifiedBlock {
         };
 
         Ok(Some(Self {
-            block: record.block().to_vec().into(),
+            encoded_block: record.block().to_vec().into(),
             proof,
             receipts: (!record.lacks_receipts()).then(|| receipts.to_vec().into()),
             revert_reasons: failures,
@@ -127,7 +127,7 @@ impl BlockRepairs<'_> {
             .receipts;
 
         Some(UnverifiedBlock {
-            block,
+            encoded_block: block,
             proof,
             receipts: Some(encode_receipts(&receipts).into()),
             revert_reasons: failures::encode(&receipts),
@@ -162,7 +162,7 @@ impl BlockRepairs<'_> {
         let refused = |why: RepairFault| StorageError::Repair { height, why };
         let spec = self.chain.spec();
         let proof = &replacement.proof;
-        let block = Block::decode(&replacement.block, spec.chain.id, &|_| None)
+        let block = Block::decode(&replacement.encoded_block, spec.chain.id, &|_| None)
             .map_err(|why| refused(why.into()))?;
         let hash = block.hash();
 
@@ -275,7 +275,7 @@ impl BlockRepairs<'_> {
         // any more.
         if receipts.is_none()
             && let Ok(Some(stored)) = inner.read_block(height)
-            && !stored.receipts_lost
+            && !stored.are_receipts_lost
         {
             receipts = Some(stored.receipts);
         }
@@ -296,7 +296,12 @@ impl BlockRepairs<'_> {
         // Lock the tip, so that no state checkpoint starts between appending the block to the log
         // and updating the log's index.
         let _tip_guard = inner.tip_lock.read();
-        inner.log_block(block, &replacement.block, proof, receipts.as_deref())?;
+        inner.log_block(
+            block,
+            &replacement.encoded_block,
+            proof,
+            receipts.as_deref(),
+        )?;
         inner.block_log.sync()?;
         inner.block_cache.lock().remove(height.0);
         if receipts.is_some() {
@@ -308,7 +313,7 @@ impl BlockRepairs<'_> {
         let mut tip = inner.tip();
         if tip.head.height() == height {
             Arc::make_mut(&mut tip.head).certificate = proof.certificate().cloned();
-            inner.head.send_replace(Arc::clone(&tip.head));
+            inner.durable_head.send_replace(Arc::clone(&tip.head));
             inner.set_tip(tip);
         }
 

@@ -55,7 +55,7 @@ pub fn rewind_chain(chain: Chain, genesis: &GenesisState) -> Result<Chain, Stora
 
     let (_, base) = store.checkpoint_view()?;
     shared.layered_state.replace(store, base);
-    shared.head.send_replace(Arc::clone(&tip.head));
+    shared.durable_head.send_replace(Arc::clone(&tip.head));
     shared.set_tip(tip);
     Ok(chain)
 }

@@ -106,7 +106,7 @@ pub struct ServedBlock {
     /// the block as their base, and so prove it in an epoch that has no block yet.
     pub epoch_records: Vec<SignedRecord>,
     /// The encoded block.
-    pub block: Vec<u8>,
+    pub encoded_block: Vec<u8>,
     /// Proof of finality.
     pub proof: FinalityProof,
 }
@@ -116,7 +116,7 @@ impl From<RawBlock> for ServedBlock {
         let records = raw.epoch_records.iter().map(|signed| (**signed).clone());
         Self {
             epoch_records: records.collect(),
-            block: raw.block.to_vec(),
+            encoded_block: raw.encoded_block.to_vec(),
             proof: raw.proof,
         }
     }
@@ -126,7 +126,7 @@ impl From<ServedBlock> for RawBlock {
     fn from(served: ServedBlock) -> Self {
         Self {
             epoch_records: served.epoch_records.into_iter().map(Arc::new).collect(),
-            block: served.block.into(),
+            encoded_block: served.encoded_block.into(),
             proof: served.proof,
         }
     }

@@ -51,24 +51,24 @@ pub(super) const MAX_DAMAGED_HEIGHTS: usize = 1_024;
 pub(super) struct SharedChainState {
     pub(super) spec: Arc<ChainSpec>,
     /// The data directory.
-    pub(super) dir: PathBuf,
+    pub(super) data_dir: PathBuf,
     pub(super) options: StorageOptions,
     pub(super) cores: Cores,
     pub(super) layered_state: Arc<LayeredState>,
     /// Whether the state store is empty, because the node waits for the state of a peer.
-    pub(super) lacks_state: AtomicBool,
+    pub(super) is_awaiting_state_sync: AtomicBool,
     /// Whether the state stores that were set aside for a rebuild or a migration are all deleted.
     pub(super) are_replaced_stores_deleted: AtomicBool,
     pub(super) block_log: Arc<BlockLog>,
     /// Read-locked while a block is built or executed on the tip, and write-locked to move the tip.
     pub(super) tip_lock: RwLock<()>,
     /// The last block that is applied.
-    pub(super) tip: RwLock<Tip>,
+    pub(super) applied_tip: RwLock<Tip>,
     /// The last block that is durable and visible.
-    pub(super) head: watch::Sender<Arc<Head>>,
+    pub(super) durable_head: watch::Sender<Arc<Head>>,
     pub(super) block_cache: Mutex<BlockCache>,
     /// A block hash, and the parameters in that block's state. Every transaction needs them.
-    pub(super) params_cache: Mutex<Option<(B256, ParamsSchedule)>>,
+    pub(super) params_at_block_cache: Mutex<Option<(B256, ParamsSchedule)>>,
     /// The oldest release that may run the chain, as last read from its parameters.
     pub(super) oldest_release_cache: Mutex<Option<crate::format::OldestReleaseOfEpoch>>,
     /// The checkpoints that other nodes are copying by state sync.
@@ -97,12 +97,12 @@ pub(super) struct SharedChainState {
 
 impl SharedChainState {
     pub(super) fn lacks_state(&self) -> bool {
-        self.lacks_state.load(Ordering::Acquire)
+        self.is_awaiting_state_sync.load(Ordering::Acquire)
     }
 
     /// Notes that the chain now has its state.
     pub(super) fn mark_state_present(&self) {
-        self.lacks_state.store(false, Ordering::Release);
+        self.is_awaiting_state_sync.store(false, Ordering::Release);
     }
 
     /// Runs an execution on the tip, and keeps the tip from moving meanwhile. Fails if the chain
@@ -125,7 +125,7 @@ impl SharedChainState {
     }
 
     pub(super) fn tip(&self) -> Tip {
-        self.tip.read().clone()
+        self.applied_tip.read().clone()
     }
 
     pub(super) fn state_at(&self, height: u64) -> StateAtHeight {
@@ -270,14 +270,14 @@ impl SharedChainState {
             hash,
             receipts,
             proof: Some(proof),
-            receipts_lost: false,
+            are_receipts_lost: false,
         }));
         self.set_tip(new_tip);
         Ok(())
     }
 
     pub(super) fn set_tip(&self, tip: Tip) {
-        *self.tip.write() = tip;
+        *self.applied_tip.write() = tip;
     }
 
     /// Syncs the block log, makes the tip the head, and starts the work that a new head makes due.
@@ -285,7 +285,7 @@ impl SharedChainState {
         // Read the tip before the sync, so that the sync covers every block that becomes visible.
         let tip = self.tip().head;
         self.block_log.sync()?;
-        self.head.send_if_modified(|head| {
+        self.durable_head.send_if_modified(|head| {
             let is_newer = tip.height_and_epoch() > head.height_and_epoch();
             if is_newer {
                 *head = tip;
@@ -329,14 +329,14 @@ impl SharedChainState {
         let required_height = self
             .block_log_height_at_open
             .max(self.spec.origin().first_block());
-        let head_height = self.head.borrow().height();
+        let head_height = self.durable_head.borrow().height();
         if head_height < required_height || self.are_replaced_stores_deleted.load(Ordering::Relaxed)
         {
             return Ok(());
         }
 
         let access = self.options.disk_access_mode;
-        let store_path = self.dir.join(STATE_FILE);
+        let store_path = self.data_dir.join(STATE_FILE);
         access.if_writable(|| StoreReplacementReason::Legacy.discard(&store_path))?;
 
         // Keep a state store that was set aside as unusable until the chain has grown past the
@@ -385,7 +385,7 @@ impl SharedChainState {
                 .recovery_record_store
                 .lock()
                 .at_base(parent_height, MAX_RECORDS_AHEAD_BYTES)?,
-            block: Bytes::copy_from_slice(record.block()),
+            encoded_block: Bytes::copy_from_slice(record.block()),
             proof,
         }))
     }

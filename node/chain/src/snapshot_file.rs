@@ -130,7 +130,7 @@ pub struct SnapshotContents {
     /// Number of accounts.
     pub accounts: u64,
     /// Number of storage slots in all accounts.
-    pub slots: u64,
+    pub storage_slots: u64,
     /// Number of blocks that begin epochs.
     pub epoch_start_block_count: u64,
     /// Number of consecutive blocks, with their receipts, directly below the block at `height`.
@@ -316,7 +316,7 @@ fn transfer(
     let complete_state = state_sink.progress();
     let mut counts = SnapshotTotals {
         accounts: complete_state.received_accounts,
-        slots: complete_state.received_slots,
+        storage_slots: complete_state.received_slots,
         epoch_start_block_count: epoch_block_count,
         older_block_count: 0,
     };
@@ -346,14 +346,14 @@ fn transfer(
     }
     source.end(counts)?;
 
-    let header =
-        read_header(&target.block).map_err(|why| StateSyncFault::from(RepairFault::from(why)))?;
+    let header = read_header(&target.encoded_block)
+        .map_err(|why| StateSyncFault::from(RepairFault::from(why)))?;
     Ok(SnapshotContents {
         height,
         block_hash: header.hash_slow(),
         state_root: header.state_root,
         accounts: counts.accounts,
-        slots: counts.slots,
+        storage_slots: counts.storage_slots,
         epoch_start_block_count: counts.epoch_start_block_count,
         older_block_count: counts.older_block_count,
     })

@@ -100,7 +100,7 @@ struct SavedStateSyncProgress {
     /// Hash of the target block.
     target_block_hash: [u8; 32],
     /// The peer that serves the state.
-    peer: Option<PublicKey>,
+    serving_peer: Option<PublicKey>,
     state_download: Download,
 }
 
@@ -108,9 +108,9 @@ struct SavedStateSyncProgress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnfinishedStateSync {
     /// Height of the target block.
-    pub height: Height,
+    pub target_height: Height,
     /// The peer that served the state. Other peers rarely have a checkpoint at the same block.
-    pub peer: Option<PublicKey>,
+    pub serving_peer: Option<PublicKey>,
 }
 
 /// Follows the epochs up to the target block of a state sync, and logs the blocks that begin them.
@@ -197,7 +197,7 @@ impl StateSyncEpochWalk {
         let (block, raw) = self.epoch_verifier.end_at(target)?;
         let height = block.header.number;
 
-        let epoch = raw.vouching_epoch_given(&self.epoch_verifier.tip().head.validators);
+        let epoch = raw.vouching_epoch_given(&self.epoch_verifier.tip().head.next_block_validators);
         if epoch < self.oldest_acceptable_epoch {
             return Err(StateSyncFault::OldEpoch {
                 height: Height(height),
@@ -221,7 +221,7 @@ impl StateSyncEpochWalk {
             receipts = Some(Vec::new());
         }
 
-        let path = self.chain.shared.dir.join(DOWNLOAD_FILE);
+        let path = self.chain.shared.data_dir.join(DOWNLOAD_FILE);
         let (store, download) = self.chain.state_sync().open_download(&path, &block)?;
         let batch_bytes = self.chain.shared.options.state_sync_batch_bytes;
         Ok(StateSyncDownload {
@@ -367,7 +367,7 @@ impl StateSyncDownload {
         let saved = SavedStateSyncProgress {
             target_height: self.target_block.header.number,
             target_block_hash: self.target_block.hash().0,
-            peer: self.finished_epoch_walk.serving_peer,
+            serving_peer: self.finished_epoch_walk.serving_peer,
             state_download: self.state_download.clone(),
         };
         let progress = borsh::to_vec(&saved).expect("writing to a Vec does not fail");
@@ -385,15 +385,15 @@ pub struct StateSync<'a> {
 impl StateSync<'_> {
     /// Returns the state sync that was in progress when the previous process ended, if any.
     pub fn unfinished(&self) -> Option<UnfinishedStateSync> {
-        let path = self.shared.dir.join(DOWNLOAD_FILE);
+        let path = self.shared.data_dir.join(DOWNLOAD_FILE);
         if !path.exists() {
             return None;
         }
 
         let (_, saved) = self.open_saved_download(&path)?;
         Some(UnfinishedStateSync {
-            height: Height(saved.target_height),
-            peer: saved.peer,
+            target_height: Height(saved.target_height),
+            serving_peer: saved.serving_peer,
         })
     }
 
@@ -472,7 +472,7 @@ impl StateSync<'_> {
         };
 
         match logged {
-            Some(record) if record.block() == &raw.block[..] => Ok(()),
+            Some(record) if record.block() == &raw.encoded_block[..] => Ok(()),
             Some(_) if is_on_local_chain => Err(StateSyncFault::ConflictingBlock(height)),
             _ => Ok(self.log_unexecuted_block(raw, block, None)?),
         }
@@ -499,7 +499,7 @@ impl StateSync<'_> {
         }
 
         self.shared
-            .log_block(block, &raw.block, &raw.proof, receipts)
+            .log_block(block, &raw.encoded_block, &raw.proof, receipts)
     }
 
     /// Performs [`Self::adopt`]. The module's page lists what a crash after each step leaves.
@@ -531,7 +531,7 @@ impl StateSync<'_> {
         // is replaced. Keep the higher of the two chains' generations, so that a replaced key is
         // not accepted again: this node's copy of a record may be signed by a later authority than
         // the peer's copy.
-        let new_tip = target_tip.with_min_generation(local_tip.head.authority_generation);
+        let new_tip = target_tip.with_min_generation(local_tip.head.highest_authority_generation);
 
         // Make the target block durable before the checkpoint that refers to it.
         let receipts = downloaded.target_block_receipts.as_deref();
@@ -561,7 +561,7 @@ impl StateSync<'_> {
         let log_position = self.shared.checkpoints().log_position(height);
         let checkpoint = new_tip.checkpoint(&self.shared.spec, log_position);
         store.commit(&final_batch, &checkpoint)?;
-        replace_state_file(&self.shared.dir)?;
+        replace_state_file(&self.shared.data_dir)?;
 
         // Switch the chain in memory to the new store.
         let (_, base) = store.checkpoint_view()?;

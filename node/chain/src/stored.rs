@@ -60,11 +60,12 @@ pub trait StoredHistory: Send {
                     .map_while(|height| self.read(height))
                     .map(|stored| ServedBlock {
                         epoch_records: Vec::new(),
-                        block: stored.block.into(),
+                        encoded_block: stored.encoded_block.into(),
                         proof: stored.proof,
                     });
-                let fitting =
-                    take_fitting(blocks, |served| served.block.len() + served.proof.size());
+                let fitting = take_fitting(blocks, |served| {
+                    served.encoded_block.len() + served.proof.size()
+                });
                 borsh::to_vec(&fitting)
             }
             StoredHistoryRequest::Receipts(first, count) => {

@@ -47,7 +47,7 @@ impl EpochHistory<'_> {
     /// When a block cannot be read.
     pub fn successor(&self, epoch: Epoch) -> Result<Option<EpochChange>, StorageError> {
         let head = self.chain.head();
-        if epoch >= head.validators.epoch() {
+        if epoch >= head.next_block_validators.epoch() {
             return Ok(None);
         }
 
@@ -105,7 +105,7 @@ impl EpochHistory<'_> {
         let height = if successor.signed_record.record.kind.is_planned() {
             successor.height
         } else {
-            successor.signed_record.record.base_height
+            successor.signed_record.record.starts_after_height
         };
         Ok(Some(EpochChange {
             predecessor_record: predecessor,
@@ -183,11 +183,11 @@ impl EpochHistory<'_> {
             return Ok((Vec::new(), 0));
         };
 
-        let timestamp = read_header(&raw.block).map_or(0, |header| header.timestamp);
+        let timestamp = read_header(&raw.encoded_block).map_or(0, |header| header.timestamp);
         let records_below = raw.epoch_records.into_iter().map(Arc::unwrap_or_clone);
         let adopting_record = raw.proof.record().cloned();
         let records = records_below
-            .chain(read_planned_record(&raw.block))
+            .chain(read_planned_record(&raw.encoded_block))
             .chain(adopting_record)
             .collect();
         Ok((records, timestamp))

@@ -40,11 +40,11 @@ pub(crate) fn next_record(chain: &Chain, number: u64, kind: RecordKind) -> Epoch
     EpochRecord {
         number: Epoch(number),
         kind,
-        predecessor_hash: head.validators.record_hash(),
-        members: head.validators.members().to_vec(),
-        base_height: head.height(),
+        predecessor_hash: head.next_block_validators.record_hash(),
+        members: head.next_block_validators.members().to_vec(),
+        starts_after_height: head.height(),
         expiry_height: None,
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     }
 }
@@ -184,7 +184,7 @@ fn damage(dir: &Path, chain: &Chain, height: u64) {
         .raw_blocks(Height(height), 1, 1)
         .unwrap()
         .remove(0)
-        .block;
+        .encoded_block;
     let path = segment(dir);
     let mut bytes = fs::read(&path).unwrap();
     let at = bytes
@@ -219,7 +219,7 @@ fn replay_stops_at_a_damaged_block_above_the_checkpoint() {
             .unwrap()
         {
             let certificate = raw.proof.certificate().unwrap().clone();
-            let block = Block::decode(&raw.block, CHAIN_ID.into(), &|_| None).unwrap();
+            let block = Block::decode(&raw.encoded_block, CHAIN_ID.into(), &|_| None).unwrap();
             chain
                 .append(chain.execute(block, &NoTimeLimit).unwrap(), certificate)
                 .unwrap();
@@ -252,7 +252,8 @@ fn two_nodes_with_different_damaged_blocks_repair_each_other() {
             .unwrap()
             .remove(0);
         let block =
-            axolotl_ledger::Block::decode(&served.block, chain.spec().chain.id, &|_| None).unwrap();
+            axolotl_ledger::Block::decode(&served.encoded_block, chain.spec().chain.id, &|_| None)
+                .unwrap();
         let executed = chain.execute(block, &axolotl_ledger::NoTimeLimit).unwrap();
         chain
             .append(executed, served.proof.certificate().unwrap().clone())
@@ -374,21 +375,21 @@ fn a_validator_change_in_a_block_takes_effect_and_survives_reopening() {
     let record = EpochRecord {
         number: Epoch(4),
         kind: RecordKind::Planned,
-        predecessor_hash: chain.head().validators.record_hash(),
+        predecessor_hash: chain.head().next_block_validators.record_hash(),
         members: members.to_vec(),
-        base_height: Height(2),
+        starts_after_height: Height(2),
         expiry_height: Some(Height(50)),
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     };
     let signed = record.sign(&chain.spec().chain, &authority());
     append(&chain, block_txs(3), vec![encode_record(&signed)]);
     chain.publish().unwrap();
-    assert_eq!(chain.head().validators.epoch(), Epoch(4));
+    assert_eq!(chain.head().next_block_validators.epoch(), Epoch(4));
     let as_told = |chain: &Chain| {
         let head = chain.head();
-        assert_eq!(head.validators.members(), members);
-        let before = head.previous_validators.as_ref();
+        assert_eq!(head.next_block_validators.members(), members);
+        let before = head.ended_epoch_validators.as_ref();
         assert_eq!(before.map(|set| set.epoch()), Some(Epoch(0)));
         assert!(before.is_some_and(|set| set.contains(&validator())));
         assert_eq!(head.block_builder, Some(validator()));
@@ -505,7 +506,7 @@ mod timed {
             let from = chain.head().height().next();
             for raw in peer.raw_blocks(from, 100, 1 << 20).unwrap() {
                 let certificate = raw.proof.certificate().unwrap().clone();
-                let block = Block::decode(&raw.block, CHAIN_ID.into(), &|_| None).unwrap();
+                let block = Block::decode(&raw.encoded_block, CHAIN_ID.into(), &|_| None).unwrap();
                 chain
                     .append(chain.execute(block, &NoTimeLimit).unwrap(), certificate)
                     .unwrap();

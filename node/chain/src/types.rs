@@ -50,7 +50,7 @@ pub struct StorageOptions {
     pub state_history: StateHistoryRetention,
     /// Whether to index transactions by the addresses that take part in them. `None` keeps the
     /// store's current setting.
-    pub indexes_by_address: Option<bool>,
+    pub should_index_by_address: Option<bool>,
     /// A chain [without a state](super::Chain::lacks_state) waits for state sync, instead of
     /// replaying its log, if the log has at least this many blocks or lacks its first blocks. With
     /// `None` it replays the log.
@@ -76,7 +76,7 @@ impl Default for StorageOptions {
             checkpoint_interval: Duration::from_secs(30),
             max_overlay_bytes: MIN_OVERLAY_BYTES,
             state_history: StateHistoryRetention::Time(Duration::from_secs(30 * 60)),
-            indexes_by_address: None,
+            should_index_by_address: None,
             min_blocks_for_state_sync: None,
             block_log_segment_bytes: BLOCK_LOG_OPTIONS.max_segment_bytes,
             block_cache_bytes: MIN_BLOCK_CACHE_BYTES,
@@ -154,17 +154,17 @@ pub struct Head {
     /// record adopted, and for a block that is damaged in the log.
     pub certificate: Option<CommitCertificate>,
     /// The validators that vote on the next block.
-    pub validators: Arc<ValidatorSet>,
+    pub next_block_validators: Arc<ValidatorSet>,
     /// The validators whose epoch ended at this block, if one did: by a record in the block, or by
     /// a recovery or forced record on top of it.
-    pub previous_validators: Option<Arc<ValidatorSet>>,
+    pub ended_epoch_validators: Option<Arc<ValidatorSet>>,
     /// The recovery or forced record that is in force and that the next block must carry.
     pub record_awaiting_next_block: Option<Arc<SignedRecord>>,
     /// The validator that built the block. `None` for the genesis block.
     pub block_builder: Option<PublicKey>,
     /// Highest generation of the authorities that signed the records up to this block. All
     /// authorities of lower generations have been replaced.
-    pub authority_generation: u64,
+    pub highest_authority_generation: u64,
 }
 
 impl Head {
@@ -187,7 +187,7 @@ pub struct StoredBlock {
     pub proof: Option<FinalityProof>,
     /// Whether the block is stored without its receipts, for example because it was damaged and no
     /// peer had them.
-    pub receipts_lost: bool,
+    pub are_receipts_lost: bool,
 }
 
 /// An encoded block with its proof and epoch records, as nodes pass it to each other.
@@ -197,7 +197,7 @@ pub struct RawBlock {
     /// order. The block whose state is served for state sync has those above it, if there are any.
     pub epoch_records: Vec<Arc<SignedRecord>>,
     /// The encoded block.
-    pub block: Bytes,
+    pub encoded_block: Bytes,
     /// Proof of finality.
     pub proof: FinalityProof,
 }
@@ -208,7 +208,7 @@ impl RawBlock {
     pub fn vouching_epoch(&self, spec: &ChainSpec) -> Epoch {
         // If the block contains a record for the next epoch, that epoch's validators may count too.
         // Ignore a record above `MAX_MEMBERS`, because no validator would accept it.
-        match read_planned_record(&self.block) {
+        match read_planned_record(&self.encoded_block) {
             Some(signed) if signed.record.members.len() <= MAX_MEMBERS => {
                 self.vouching_epoch_given(&validator_set_of(spec, &signed.record))
             }
@@ -246,7 +246,7 @@ impl RawBlock {
 
         self.epoch_records
             .iter()
-            .filter(|signed| signed.record.base_height == self.proof.height())
+            .filter(|signed| signed.record.starts_after_height == self.proof.height())
             .map(|signed| signed.record.number)
             .fold(proof_epoch, Epoch::max)
     }
@@ -254,7 +254,7 @@ impl RawBlock {
     /// Returns the approximate size on the wire, in bytes.
     pub fn size(&self) -> usize {
         let record_bytes: usize = self.epoch_records.iter().map(|record| record.size()).sum();
-        self.block.len() + self.proof.size() + record_bytes
+        self.encoded_block.len() + self.proof.size() + record_bytes
     }
 }
 
@@ -274,7 +274,7 @@ pub struct ChainStats {
     /// Number of blocks in the block cache.
     pub cached_blocks: usize,
     /// Approximate memory of the blocks in the block cache.
-    pub cached_bytes: usize,
+    pub cached_block_bytes: usize,
     /// Bytes of the block log.
     pub block_log_bytes: u64,
 }

@@ -101,12 +101,12 @@ pub struct AmnesiaCheckAnswer {
     /// The peer, authenticated by its connection.
     pub from: PublicKey,
     /// The highest vote of this node that the peer holds.
-    pub highest_vote: Option<SignedVote>,
+    pub highest_vote_of_asker: Option<SignedVote>,
     /// The height of the peer's head. A peer that has restarted no longer knows the votes up to its
     /// head, so the answer counts only for later heights.
     pub head_height: Height,
     /// Whether the peer may have lost votes itself.
-    pub is_unfit: bool,
+    pub may_have_lost_votes: bool,
 }
 
 /// How far a node's own votes reach in its consensus log.
@@ -289,7 +289,7 @@ impl AmnesiaCheck {
 
         // An answer vouches only for heights above the peer's head. So keep the lowest head that
         // each peer has reported, which makes its answers count for the most heights.
-        let is_unfit = answer.is_unfit && !mutant!(UnfitAnswerCounted);
+        let is_unfit = answer.may_have_lost_votes && !mutant!(UnfitAnswerCounted);
         let lowest_head = self
             .lowest_head_by_peer_and_unfit
             .entry((answer.from, is_unfit))
@@ -401,7 +401,7 @@ pub(crate) struct HighestVotes {
     votes: BTreeMap<PublicKey, SignedVote>,
     /// The validators of the previous epoch. Their votes are kept too, because a replaced validator
     /// may return with an old copy of its volume, and believe that its epoch is still in force.
-    previous_validators: BTreeSet<PublicKey>,
+    previous_epoch_validators: BTreeSet<PublicKey>,
 }
 
 impl HighestVotes {
@@ -431,14 +431,14 @@ impl HighestVotes {
         previous: Option<&ValidatorSet>,
     ) {
         if let Some(previous) = previous {
-            self.previous_validators = previous
+            self.previous_epoch_validators = previous
                 .members()
                 .iter()
                 .map(|member| member.public_key)
                 .collect();
         }
 
-        let previous_validators = &self.previous_validators;
+        let previous_validators = &self.previous_epoch_validators;
         self.votes
             .retain(|key, _| current.contains(key) || previous_validators.contains(key));
     }

@@ -48,7 +48,7 @@ pub struct LastReceivedVote {
     pub validator: PublicKey,
     /// Highest height at which the validator has voted, capped at the current height. Until its
     /// first vote arrives, this is one below the height at which this node started to track it.
-    pub height: Height,
+    pub highest_voted_height: Height,
     /// When the validator's last vote arrived, or else when this node started to track it.
     pub last_seen_at: Now,
     /// Since when other validators' votes have been arriving for higher heights than this
@@ -122,7 +122,7 @@ impl VoteAttendance {
         for member in validators.members() {
             let initial = LastReceivedVote {
                 validator: member.public_key,
-                height: Height(height.0.saturating_sub(1)),
+                highest_voted_height: Height(height.0.saturating_sub(1)),
                 last_seen_at: now,
                 behind_others_since: None,
                 behind_this_node_since: None,
@@ -150,7 +150,7 @@ impl VoteAttendance {
             .last_votes
             .values()
             .filter(|last| is_other_peer(last))
-            .map(|last| last.height)
+            .map(|last| last.highest_voted_height)
             .max();
         let own_height = self.last_signed.map(|own_vote| own_vote.height);
 
@@ -158,18 +158,18 @@ impl VoteAttendance {
             return;
         };
         last_of_voter.last_seen_at = now;
-        last_of_voter.height = last_of_voter.height.max(vote_height);
+        last_of_voter.highest_voted_height = last_of_voter.highest_voted_height.max(vote_height);
 
         // A voter that is still behind has shown that it is alive, so it counts as missing only
         // from now on, and no longer from the time at which it first fell behind.
-        let is_behind_peers = highest_of_other_peers > Some(last_of_voter.height);
-        let is_behind_this_node = own_height > Some(last_of_voter.height);
+        let is_behind_peers = highest_of_other_peers > Some(last_of_voter.highest_voted_height);
+        let is_behind_this_node = own_height > Some(last_of_voter.highest_voted_height);
         last_of_voter.behind_others_since = is_behind_peers.then_some(now);
         last_of_voter.behind_this_node_since = is_behind_this_node.then_some(now);
 
         // Every peer that has not yet voted at this vote's height is now missing.
         for last in self.last_votes.values_mut() {
-            if is_other_peer(last) && last.height < vote_height {
+            if is_other_peer(last) && last.highest_voted_height < vote_height {
                 last.behind_others_since.get_or_insert(now);
             }
         }
@@ -193,9 +193,9 @@ impl VoteAttendance {
 
         for last in self.last_votes.values_mut() {
             if last.validator == self.own_key {
-                last.height = last.height.max(vote.height);
+                last.highest_voted_height = last.highest_voted_height.max(vote.height);
                 last.last_seen_at = now;
-            } else if last.height < vote.height {
+            } else if last.highest_voted_height < vote.height {
                 last.behind_this_node_since.get_or_insert(now);
             }
         }
@@ -247,7 +247,8 @@ impl VoteAttendance {
         };
 
         let since_last_vote = now.saturating_sub(last.last_seen_at);
-        let has_chain_moved_on = last.height.0 + MAX_LATE_HEIGHTS <= self.current_height.0;
+        let has_chain_moved_on =
+            last.highest_voted_height.0 + MAX_LATE_HEIGHTS <= self.current_height.0;
 
         let has_equivocated = self.equivocators.contains(validator);
         let is_gone = since_last_vote >= DISCONNECTED_SILENCE_TIMEOUT
@@ -286,7 +287,7 @@ impl VoteAttendance {
         self.last_votes
             .values()
             .filter(|last| last.validator != self.own_key)
-            .all(|last| last.height.0.saturating_add(MAX_LATE_HEIGHTS) >= height.0)
+            .all(|last| last.highest_voted_height.0.saturating_add(MAX_LATE_HEIGHTS) >= height.0)
     }
 
     pub(crate) fn last_votes(&self) -> impl Iterator<Item = &LastReceivedVote> {

@@ -23,12 +23,12 @@ pub(crate) struct Committee {
     proposer_order: Vec<PublicKey>,
     quorum: usize,
     /// See [`Self::skip_threshold`].
-    round_skip_threshold: usize,
+    validators_to_skip_round: usize,
 }
 
 impl Committee {
     pub(crate) fn new(start: &HeightStart, terms: LeaderTerms) -> Self {
-        let validators = match &start.previous_validators {
+        let validators = match &start.previous_epoch_validators {
             Some(previous) if mutant!(EpochTakenLate) => previous,
             _ => &start.validators,
         };
@@ -38,7 +38,7 @@ impl Committee {
             validators,
             start.parent_builder.as_ref(),
             start.next_leader_named_by_parent,
-            start.previous_validators.as_deref(),
+            start.previous_epoch_validators.as_deref(),
             terms,
         );
 
@@ -46,7 +46,7 @@ impl Committee {
             epoch: validators.epoch(),
             proposer_order: order,
             quorum: validators.quorum() - usize::from(mutant!(QuorumMinusOne)),
-            round_skip_threshold: validators.rule().byzantine_faults(validators.len()) + 1,
+            validators_to_skip_round: validators.rule().byzantine_faults(validators.len()) + 1,
         }
     }
 
@@ -80,7 +80,7 @@ impl Committee {
     /// Returns how many validators must be in a later round before this node skips to that round.
     /// This is Tendermint's f + 1, so at least one of them is correct.
     pub(crate) fn skip_threshold(&self) -> usize {
-        self.round_skip_threshold
+        self.validators_to_skip_round
     }
 
     /// Verifies a polka: a quorum of prevotes for one block in one round.
@@ -123,7 +123,7 @@ impl Committee {
         }
 
         let threshold = match certificate.kind {
-            RoundCertificateKind::Skip => self.round_skip_threshold,
+            RoundCertificateKind::Skip => self.validators_to_skip_round,
             RoundCertificateKind::Precommit => self.quorum,
         };
         let votes = signatures

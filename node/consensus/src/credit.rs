@@ -29,7 +29,7 @@ pub(crate) struct BlockPauseSkipAllowance {
     /// Length of a full pause, which is also the time in which one token is earned.
     full_pause_length: Duration,
     /// When the bucket will be full again. The time until then stands for the missing tokens.
-    bucket_full_at: Now,
+    token_bucket_full_at: Now,
     /// How many of the latest pauses in a row were futile.
     consecutive_futile_pauses: u32,
 }
@@ -38,7 +38,7 @@ impl BlockPauseSkipAllowance {
     pub(crate) fn new(full_pause: Duration) -> Self {
         Self {
             full_pause_length: full_pause,
-            bucket_full_at: Now::ZERO,
+            token_bucket_full_at: Now::ZERO,
             consecutive_futile_pauses: 0,
         }
     }
@@ -48,12 +48,15 @@ impl BlockPauseSkipAllowance {
     pub(crate) fn spend(&mut self, now: Now, block_count: u64) {
         let tokens = u32::try_from(block_count).unwrap_or(u32::MAX);
         let cost = self.full_pause_length.saturating_mul(tokens);
-        let time_to_refill = self.bucket_full_at.saturating_sub(now).saturating_add(cost);
+        let time_to_refill = self
+            .token_bucket_full_at
+            .saturating_sub(now)
+            .saturating_add(cost);
 
         // Under heavy load or during sync, more blocks are finalised than the bucket has tokens.
         // Cap the time to refill, so that the bucket is then empty but never below zero.
         let time_to_refill_from_empty = self.full_pause_length * MAX_CREDIT_BLOCKS;
-        self.bucket_full_at = now + time_to_refill.min(time_to_refill_from_empty);
+        self.token_bucket_full_at = now + time_to_refill.min(time_to_refill_from_empty);
     }
 
     /// Records a pause that ran to its end. `since_last_arrival` is the age of the newest
@@ -73,7 +76,7 @@ impl BlockPauseSkipAllowance {
         if self.are_receipts_awaited() {
             // After several futile pauses, refill the token bucket so that the next pauses can be
             // skipped. A time in the past means that the bucket is full.
-            self.bucket_full_at = Now::ZERO;
+            self.token_bucket_full_at = Now::ZERO;
         }
     }
 
@@ -84,7 +87,7 @@ impl BlockPauseSkipAllowance {
 
     /// Returns whether the bucket holds a token for another block.
     pub(crate) fn covers_block(&self, now: Now) -> bool {
-        let time_to_refill = self.bucket_full_at.saturating_sub(now);
+        let time_to_refill = self.token_bucket_full_at.saturating_sub(now);
         time_to_refill <= self.full_pause_length * (MAX_CREDIT_BLOCKS - 1)
     }
 }

@@ -40,7 +40,7 @@ impl PendingFrontierProofs {
         let proofs = &self.0;
         let mut inputs = Vec::new();
 
-        for certificate in &proofs.certificates {
+        for certificate in &proofs.highest_certificates {
             if let Some(precommit) = certificate.precommit_of(key)
                 && !mutant!(CertificateIgnored)
             {
@@ -51,7 +51,7 @@ impl PendingFrontierProofs {
         let handovers = proofs
             .epoch_ending_records
             .iter()
-            .filter_map(|signed| signed.record.handover.as_deref());
+            .filter_map(|signed| signed.record.lost_epoch_handover.as_deref());
         if let Some(seal) = highest_seals_in(handovers).remove(key) {
             inputs.push(Input::SealSeen(seal));
         }
@@ -68,7 +68,7 @@ impl PendingFrontierProofs {
         let mut inputs = Vec::new();
 
         // A valid certificate above the head proves a final block that this node lacks.
-        let reached_certificates = proofs.certificates.extract_if(.., |certificate| {
+        let reached_certificates = proofs.highest_certificates.extract_if(.., |certificate| {
             certificate.epoch <= validators.epoch() || mutant!(LaterProofsDropped)
         });
         for certificate in reached_certificates {
@@ -87,7 +87,8 @@ impl PendingFrontierProofs {
         });
         for signed in reached_records {
             if proves_epoch_ended(view, &signed) && !mutant!(EndedEpochIgnored) {
-                let next_epoch = Frontier::new(signed.record.number, signed.record.base_height);
+                let next_epoch =
+                    Frontier::new(signed.record.number, signed.record.starts_after_height);
                 inputs.push(Input::EpochEnded(next_epoch));
             }
         }

@@ -74,10 +74,10 @@ pub(crate) struct Heartbeats {
     /// Interval between empty blocks while they are needed; `None` if they always come that often.
     fast_empty_block_interval: Option<Duration>,
     /// Sequence number of this node's last heartbeat.
-    last_sequence: u64,
+    last_own_sequence_number: u64,
     next_heartbeat_at: Now,
     /// Since when this node has been able to vote without interruption.
-    voting_since: Option<Now>,
+    able_to_vote_since: Option<Now>,
     /// Whether this node asks for frequent empty blocks.
     wants_fast_empty_blocks: bool,
     /// At most one entry for each validator.
@@ -94,10 +94,10 @@ impl Heartbeats {
             return None;
         }
 
-        // A validator refuses a recovery for `seal_veto_ms` after the last sign that the chain is
+        // A validator refuses a recovery for `seal_veto_period_ms` after the last sign that the chain is
         // alive. If heartbeats are missing, blocks are the only such sign, so three must fit in
         // that time.
-        let third_of_veto = Duration::from_millis(timing.seal_veto_ms / 3);
+        let third_of_veto = Duration::from_millis(timing.seal_veto_period_ms / 3);
         let watchful_interval = FREQUENT_BLOCK_INTERVAL.min(third_of_veto);
         let idle_interval = Duration::from_millis(timing.empty_block_interval_ms);
 
@@ -109,9 +109,9 @@ impl Heartbeats {
                 .then_some(watchful_interval),
             // The incarnation counts this node's starts. Putting it in the high bits keeps sequence
             // numbers rising across restarts.
-            last_sequence: config.incarnation << 32,
+            last_own_sequence_number: config.data_dir_start_count << 32,
             next_heartbeat_at: Now::ZERO,
-            voting_since: None,
+            able_to_vote_since: None,
             wants_fast_empty_blocks: false,
             latest_received: BTreeMap::new(),
             last_quorum_contact_at: None,
@@ -153,8 +153,8 @@ impl Heartbeats {
             .retain(|key, _| validators.contains(key));
 
         let is_voting = may_vote(driver);
-        self.voting_since = if is_voting {
-            Some(self.voting_since.unwrap_or(now))
+        self.able_to_vote_since = if is_voting {
+            Some(self.able_to_vote_since.unwrap_or(now))
         } else {
             None
         };
@@ -177,12 +177,12 @@ impl Heartbeats {
             return None;
         }
 
-        self.last_sequence += 1;
+        self.last_own_sequence_number += 1;
         let heartbeat = PeerHeartbeat {
             epoch: validators.epoch(),
             height: driver.height()?,
             validator: own_key,
-            sequence: self.last_sequence,
+            sequence: self.last_own_sequence_number,
             is_able_to_vote: is_voting,
             wants_fast_empty_blocks: self.wants_fast_empty_blocks,
             validators_seen_exiting: self.exited_validators(now, driver, situation),
@@ -362,7 +362,7 @@ impl Heartbeats {
         has_pending_record: bool,
     ) -> bool {
         let is_on_probation = self
-            .voting_since
+            .able_to_vote_since
             .is_some_and(|since| now < since + PROBATION_PERIOD);
         let is_validator_missing = driver
             .last_votes()

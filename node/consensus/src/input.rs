@@ -44,7 +44,7 @@ pub struct ConsensusConfig {
     pub volume: VolumeId,
     /// How often the data directory has been started. It keeps [`Message::gossip_dedup_nonce`] numbers unique
     /// across restarts.
-    pub incarnation: u64,
+    pub data_dir_start_count: u64,
     /// The chain's timeouts and block intervals.
     pub timing: ConsensusTiming,
     /// How long a validator leads.
@@ -67,11 +67,11 @@ pub struct HeightStart {
     /// Key prefix of the validator that the parent block's header names as the next leader.
     pub next_leader_named_by_parent: Option<KeyPrefix>,
     /// Validators of the parent block, if that block is of another epoch.
-    pub previous_validators: Option<Arc<ValidatorSet>>,
+    pub previous_epoch_validators: Option<Arc<ValidatorSet>>,
     /// Certificate of the parent block, which is sent to nodes that still vote on that block.
     pub parent_certificate: Option<CommitCertificate>,
     /// Values that replace those of the [`ConsensusConfig`] from this height on.
-    pub consensus_params: Option<ConsensusParams>,
+    pub consensus_param_overrides: Option<ConsensusParams>,
 }
 
 /// The parameters of consensus that an epoch record can change.

@@ -59,10 +59,10 @@ struct TimedProposal {
 #[derive(Debug)]
 pub(crate) struct ValidatorLatencies {
     own_key: PublicKey,
-    round_trips: BTreeMap<PublicKey, Duration>,
+    round_trip_times: BTreeMap<PublicKey, Duration>,
     recent_proposals: VecDeque<TimedProposal>,
     /// The estimated prevote delays, by leader and then by voter.
-    prevote_delays: BTreeMap<PublicKey, BTreeMap<PublicKey, Duration>>,
+    prevote_delays_by_leader: BTreeMap<PublicKey, BTreeMap<PublicKey, Duration>>,
     /// The proposer of the latest proposal.
     last_leader: Option<PublicKey>,
 }
@@ -71,20 +71,21 @@ impl ValidatorLatencies {
     pub(crate) fn new(own_key: PublicKey) -> Self {
         Self {
             own_key,
-            round_trips: BTreeMap::new(),
+            round_trip_times: BTreeMap::new(),
             recent_proposals: VecDeque::new(),
-            prevote_delays: BTreeMap::new(),
+            prevote_delays_by_leader: BTreeMap::new(),
             last_leader: None,
         }
     }
 
     /// Forgets the measurements of all nodes that are not among these validators.
     pub(crate) fn retain_validators(&mut self, validators: &ValidatorSet) {
-        self.prevote_delays.retain(|leader, delays| {
+        self.prevote_delays_by_leader.retain(|leader, delays| {
             delays.retain(|voter, _| validators.contains(voter));
             validators.contains(leader)
         });
-        self.round_trips.retain(|peer, _| validators.contains(peer));
+        self.round_trip_times
+            .retain(|peer, _| validators.contains(peer));
     }
 
     /// Replaces all round trips. Ignores peers that are not validators.
@@ -93,7 +94,7 @@ impl ValidatorLatencies {
         round_trips: &[(PublicKey, Duration)],
         validators: &ValidatorSet,
     ) {
-        self.round_trips = round_trips
+        self.round_trip_times = round_trips
             .iter()
             .filter(|(peer, _)| validators.contains(peer))
             .copied()
@@ -147,7 +148,10 @@ impl ValidatorLatencies {
         }
 
         let delay = now.saturating_sub(proposal.first_seen_at);
-        let delays = self.prevote_delays.entry(proposal.leader).or_default();
+        let delays = self
+            .prevote_delays_by_leader
+            .entry(proposal.leader)
+            .or_default();
         let estimate = delays.entry(vote.validator).or_insert(delay);
 
         // Move the estimate towards the sample by a limited step. It then follows the median, and a
@@ -162,7 +166,7 @@ impl ValidatorLatencies {
 
     /// Returns the round trip to a validator, capped at [`MAX_ROUND_TRIP`]; zero if it is unknown.
     pub(crate) fn round_trip(&self, validator: &PublicKey) -> Duration {
-        let measured = self.round_trips.get(validator).copied();
+        let measured = self.round_trip_times.get(validator).copied();
         measured.unwrap_or_default().min(MAX_ROUND_TRIP)
     }
 
@@ -187,14 +191,14 @@ impl ValidatorLatencies {
         if *validator == self.own_key {
             return Some(Duration::ZERO);
         }
-        let round_trip = self.round_trips.get(validator)?;
+        let round_trip = self.round_trip_times.get(validator)?;
         Some(*round_trip / 2)
     }
 
     /// Returns the time from a leader's proposal until a quorum, including the leader, has executed
     /// the block. Returns `None` if too little has been measured.
     fn quorum_latency(&self, leader: &PublicKey, validators: &ValidatorSet) -> Option<Duration> {
-        let prevote_delays = self.prevote_delays.get(leader)?;
+        let prevote_delays = self.prevote_delays_by_leader.get(leader)?;
         let leader_to_here = self.one_way_latency(leader)?;
 
         // Each delay runs from the proposal's arrival here to the prevote's arrival here. Add the
@@ -258,10 +262,13 @@ impl ValidatorLatencies {
         &self,
         validator: &PublicKey,
     ) -> (Option<Duration>, Option<Duration>) {
-        let round_trip = self.round_trips.get(validator).copied();
-        let prevote_delay = self
-            .last_leader
-            .and_then(|leader| self.prevote_delays.get(&leader)?.get(validator).copied());
+        let round_trip = self.round_trip_times.get(validator).copied();
+        let prevote_delay = self.last_leader.and_then(|leader| {
+            self.prevote_delays_by_leader
+                .get(&leader)?
+                .get(validator)
+                .copied()
+        });
         (round_trip, prevote_delay)
     }
 }

@@ -54,11 +54,11 @@ pub(crate) struct BlockPacer {
     /// starts of the last two blocks. `None` until this node has started two blocks.
     last_transaction_gather_time: Option<Duration>,
     /// How long after the start of the last block the next one may start.
-    block_interval: Duration,
+    current_block_interval: Duration,
     /// Time in which [`BATCH_GAS`] arrives, at the rate of the last block and of the one before it.
     times_to_gather_batch_gas: [Duration; 2],
     /// Number of transactions in the last block.
-    last_block_transactions: usize,
+    last_block_transaction_count: usize,
     /// Gas that the last block used.
     last_block_gas: u64,
 }
@@ -69,9 +69,9 @@ impl BlockPacer {
             max_block_interval: timeout(timing, TimerKind::GatherTransactions, Round(0)),
             last_block_started_at: None,
             last_transaction_gather_time: None,
-            block_interval: Duration::ZERO,
+            current_block_interval: Duration::ZERO,
             times_to_gather_batch_gas: [Duration::MAX; 2],
-            last_block_transactions: 0,
+            last_block_transaction_count: 0,
             last_block_gas: 0,
         }
     }
@@ -79,7 +79,7 @@ impl BlockPacer {
     /// Returns how much longer transactions should gather before the next block is built.
     pub(crate) fn gather_time_left(&self, now: Now) -> Duration {
         let until_interval_ends = match self.last_block_started_at {
-            Some(started_at) => (started_at + self.block_interval).saturating_sub(now),
+            Some(started_at) => (started_at + self.current_block_interval).saturating_sub(now),
             None => Duration::ZERO,
         };
         until_interval_ends.min(self.time_until_batch(now, BATCH_GAS))
@@ -96,11 +96,11 @@ impl BlockPacer {
 
         // If the backlog is as large as the last block, that block may have hit its limit of bytes
         // or of execution time. Waiting longer would then not make the next block any larger.
-        if backlog >= self.last_block_transactions {
+        if backlog >= self.last_block_transaction_count {
             return BATCH_GAS;
         }
 
-        let gas_per_transaction = self.last_block_gas / self.last_block_transactions as u64;
+        let gas_per_transaction = self.last_block_gas / self.last_block_transaction_count as u64;
         let backlog_gas = gas_per_transaction * backlog as u64;
 
         // Aim below the gas limit, so that a block can still exceed the target. Such a block shows
@@ -145,7 +145,7 @@ impl BlockPacer {
     /// The txpool cannot tell this, because it is not empty even at light load: a client that gets
     /// its receipt from a faster node sends again before the proposer has stored the block.
     pub(crate) fn is_load_light(&self) -> bool {
-        self.last_block_transactions <= MAX_LIGHT_LOAD_TRANSACTIONS
+        self.last_block_transaction_count <= MAX_LIGHT_LOAD_TRANSACTIONS
     }
 
     /// Returns whether `time` is after the start of the last block, or no block was started yet.
@@ -160,12 +160,12 @@ impl BlockPacer {
             .last_block_started_at
             .map(|started_at| now.saturating_sub(started_at));
         self.last_block_started_at = Some(now);
-        self.block_interval = Duration::ZERO;
+        self.current_block_interval = Duration::ZERO;
     }
 
     /// Records the size of the block that was just built, and estimates the load from it.
     pub(crate) fn note_block_built(&mut self, transaction_count: usize, gas_used: u64) {
-        self.last_block_transactions = transaction_count;
+        self.last_block_transaction_count = transaction_count;
         self.last_block_gas = gas_used;
 
         let Some(gather_time) = self.last_transaction_gather_time else {
@@ -191,7 +191,7 @@ impl BlockPacer {
             .unwrap_or(u32::MAX)
             .min(full_load_count);
         let load_fraction = f64::from(capped_count) / f64::from(full_load_count);
-        self.block_interval = self.max_block_interval.mul_f64(load_fraction);
+        self.current_block_interval = self.max_block_interval.mul_f64(load_fraction);
     }
 }
 

@@ -136,7 +136,7 @@ pub(crate) struct PendingRecord {
 /// authority, then the record's number. The generation comes first, so that a replaced authority
 /// cannot keep its records pending by giving them high numbers.
 fn rank(signed: &SignedRecord) -> (u64, Epoch) {
-    let generation = Appointment::generation_of(signed.appointment.as_deref());
+    let generation = Appointment::generation_of(signed.authority_appointment.as_deref());
     (generation, signed.record.number)
 }
 
@@ -159,7 +159,7 @@ pub(crate) struct PendingRecords {
     /// Sorted by record number, in ascending order.
     records: Vec<PendingRecord>,
     /// The last record of a displaced motion, until a later proposal is pending.
-    displaced_motion: Option<Arc<SignedRecord>>,
+    displaced_motion_record: Option<Arc<SignedRecord>>,
 }
 
 impl PendingRecords {
@@ -175,7 +175,7 @@ impl PendingRecords {
 
     /// Returns the last record of a motion that waits for a new record.
     pub(crate) fn displaced_motion(&self) -> Option<&Arc<SignedRecord>> {
-        self.displaced_motion.as_ref()
+        self.displaced_motion_record.as_ref()
     }
 
     /// Returns when this node first received the record, if it is pending.
@@ -279,7 +279,7 @@ impl PendingRecords {
         self.records
             .sort_by_key(|pending| pending.signed_record.record.number);
         if ProposedChange::of(context.validators, &signed.record).is_some() {
-            self.displaced_motion = None;
+            self.displaced_motion_record = None;
         }
         Ok(PendingRecordInsertion::Inserted)
     }
@@ -292,7 +292,7 @@ impl PendingRecords {
         self.records
             .iter_mut()
             .map(|pending| &mut pending.signed_record)
-            .chain(&mut self.displaced_motion)
+            .chain(&mut self.displaced_motion_record)
             .find(|signed| is_target(signed))
     }
 
@@ -368,7 +368,7 @@ impl PendingRecords {
                 && pending.signed_record.record.motion().is_some()
                 && !mutant!(MotionApprovalsDropped)
             {
-                self.displaced_motion = Some(Arc::clone(&pending.signed_record));
+                self.displaced_motion_record = Some(Arc::clone(&pending.signed_record));
             }
 
             let epoch = pending.signed_record.record.number;
@@ -381,7 +381,7 @@ impl PendingRecords {
             false
         });
 
-        self.displaced_motion
+        self.displaced_motion_record
             .take_if(|signed| !context.is_motion_open(&signed.record));
         dropped
     }
@@ -408,7 +408,7 @@ impl RecordCheckContext<'_> {
         // The record also expires at any activation height that its change names.
         let has_expired = motion.has_expired_at(self.head_timestamp)
             || record.expiry_height <= Some(self.next_height);
-        Some(motion.amends) == self.validators.governance() && !has_expired
+        Some(motion.amended_governance) == self.validators.governance() && !has_expired
     }
 
     /// Adds the valid approvals that the record lacks, and returns whether there were any. Only old

@@ -30,9 +30,9 @@ pub struct PreviewPart {
     /// Whether the block has no further transactions.
     pub is_last: bool,
     /// The part, encoded as a block.
-    pub block: Bytes,
-    /// The bytes of `block` that encode its transactions.
-    pub transactions: Bytes,
+    pub part_encoded_as_block: Bytes,
+    /// The bytes of `part_encoded_as_block` that encode its transactions.
+    pub encoded_transactions: Bytes,
 }
 
 /// The limits on a preview in the current round. See [`crate::Driver::preview_limits`].
@@ -45,7 +45,7 @@ pub struct PreviewLimits {
     /// Maximum size of an encoded block.
     pub max_block_bytes: usize,
     /// How long the proposal of the current round could execute.
-    pub time_limit: Duration,
+    pub execution_time_limit: Duration,
 }
 
 /// Consecutive parts for the worker to execute.
@@ -81,9 +81,14 @@ impl Preview {
         }
 
         let part_count = self.parts.len() + 1;
-        let earlier_bytes: usize = self.parts.iter().map(|part| part.block.len()).sum();
+        let earlier_bytes: usize = self
+            .parts
+            .iter()
+            .map(|part| part.part_encoded_as_block.len())
+            .sum();
         let max_bytes = max_block_bytes + part_count * PREVIEW_FRAME_BYTES;
-        let fits = part_count <= MAX_PREVIEW_PARTS && earlier_bytes + part.block.len() <= max_bytes;
+        let fits = part_count <= MAX_PREVIEW_PARTS
+            && earlier_bytes + part.part_encoded_as_block.len() <= max_bytes;
         fits || mutant!(PreviewWithoutEnd)
     }
 
@@ -91,7 +96,7 @@ impl Preview {
     /// these encoded transactions.
     fn yields_block_with(&self, transactions: &[u8]) -> bool {
         let rest = self.parts.iter().try_fold(transactions, |rest, part| {
-            rest.strip_prefix(&part.transactions[..])
+            rest.strip_prefix(&part.encoded_transactions[..])
         });
         self.is_complete() && self.submitted_part_count == self.parts.len() && rest == Some(&[])
     }
@@ -104,7 +109,7 @@ pub struct PreviewScheduler {
     previews: BTreeMap<Height, Preview>,
     /// The highest height for which a preview was cancelled or a proposal was checked. A further
     /// preview for that height would only delay the commit.
-    highest_closed_height: Height,
+    previews_closed_through_height: Height,
 }
 
 impl PreviewScheduler {
@@ -113,7 +118,7 @@ impl PreviewScheduler {
         // Also accept parts for the next height: the leader may have committed the current block
         // before this node has.
         let is_current_or_next = (limits.height..=limits.height.next()).contains(&part.height);
-        let is_open = part.height > self.highest_closed_height || mutant!(PreviewRepeated);
+        let is_open = part.height > self.previews_closed_through_height || mutant!(PreviewRepeated);
         let is_from_proposer = from == limits.proposer || mutant!(PreviewFromAnybody);
         let is_acceptable = is_current_or_next && is_open && is_from_proposer;
         if !is_acceptable {
@@ -163,7 +168,9 @@ impl PreviewScheduler {
         if mutant!(PreviewDeadlineRenewed) {
             preview.deadline = None;
         }
-        let deadline = *preview.deadline.get_or_insert(now + limits.time_limit);
+        let deadline = *preview
+            .deadline
+            .get_or_insert(now + limits.execution_time_limit);
         Some(PreviewJob { parts, deadline })
     }
 
@@ -172,7 +179,7 @@ impl PreviewScheduler {
     /// result. Otherwise the caller must cancel the preview.
     pub fn yield_to_check(&mut self, height: Height, transactions: &[u8]) -> bool {
         let preview = self.previews.remove(&height);
-        self.highest_closed_height = self.highest_closed_height.max(height);
+        self.previews_closed_through_height = self.previews_closed_through_height.max(height);
         self.yield_to_other_job();
 
         preview.is_some_and(|preview| {
@@ -186,7 +193,8 @@ impl PreviewScheduler {
         self.previews.retain(|height, preview| {
             let is_running = preview.submitted_part_count > 0;
             if is_running {
-                self.highest_closed_height = self.highest_closed_height.max(*height);
+                self.previews_closed_through_height =
+                    self.previews_closed_through_height.max(*height);
             }
             !is_running
         });

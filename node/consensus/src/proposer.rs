@@ -31,7 +31,7 @@ pub struct LeaderTerms {
     pub term_blocks: u64,
     /// Number of blocks into a term from which a leader may name its successor; `None` if the chain
     /// does not allow successors.
-    pub min_term_blocks: Option<u64>,
+    pub min_blocks_before_handover: Option<u64>,
 }
 
 impl From<&GenesisDocument> for LeaderTerms {
@@ -39,7 +39,7 @@ impl From<&GenesisDocument> for LeaderTerms {
         Self {
             genesis_height: genesis.origin(),
             term_blocks: genesis.axolotl().leader_term_blocks,
-            min_term_blocks: genesis.axolotl().min_leader_term_blocks,
+            min_blocks_before_handover: genesis.axolotl().min_leader_term_blocks,
         }
     }
 }
@@ -55,7 +55,7 @@ impl LeaderTerms {
     /// Returns whether the block below this height may name the leader of this height.
     pub(crate) fn allows_successor(self, height: Height) -> bool {
         let (_, offset) = self.term_and_offset(height);
-        self.min_term_blocks
+        self.min_blocks_before_handover
             .is_some_and(|min_offset| offset >= min_offset.max(1))
     }
 }
@@ -99,9 +99,9 @@ fn designated_leader(
     successor: Option<KeyPrefix>,
     terms: LeaderTerms,
 ) -> Option<usize> {
-    // `min_term_blocks` is set only on chains that let a leader name its successor. On other
+    // `min_blocks_before_handover` is set only on chains that let a leader name its successor. On other
     // chains, neither the rotation nor the successor below applies.
-    terms.min_term_blocks?;
+    terms.min_blocks_before_handover?;
 
     let (term, offset) = terms.term_and_offset(height);
     let is_start_of_term = offset == 0;
@@ -205,13 +205,13 @@ mod tests {
                 Height(*height),
                 &set(1, members),
                 builder.map(|b| key(b).public()).as_ref(),
-                // Without `min_term_blocks` nobody names a successor.
+                // Without `min_blocks_before_handover` nobody names a successor.
                 Some(key(members[0]).public().prefix()),
                 previous.as_ref(),
                 LeaderTerms {
                     genesis_height: Origin::ZERO,
                     term_blocks: *term,
-                    min_term_blocks: None,
+                    min_blocks_before_handover: None,
                 },
             );
             let expected: Vec<_> = expected.iter().map(|k| key(*k).public()).collect();
@@ -226,7 +226,7 @@ mod tests {
             let terms = LeaderTerms {
                 genesis_height: Origin::at(Height(start)),
                 term_blocks: 10,
-                min_term_blocks: Some(3),
+                min_blocks_before_handover: Some(3),
             };
             for (blocks, leader) in [(3, 1), (7, 1), (10, 2), (20, 3)] {
                 let height = Height(start + blocks);
@@ -241,7 +241,7 @@ mod tests {
         let terms = LeaderTerms {
             genesis_height: Origin::ZERO,
             term_blocks: 10,
-            min_term_blocks: Some(3),
+            min_blocks_before_handover: Some(3),
         };
         // (height, builder, named) -> leader
         let table = [

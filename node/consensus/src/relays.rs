@@ -66,7 +66,7 @@ impl RelayedMessageKey {
 /// Remembers which statements were relayed recently, to limit the rate of their copies.
 #[derive(Debug)]
 pub struct RelayLimiter {
-    interval: Duration,
+    min_relay_interval: Duration,
     /// For each key, the blocks that its statements support, and when each was last relayed.
     relay_times_by_message: BTreeMap<RelayedMessageKey, Vec<(Option<Hash>, Now)>>,
 }
@@ -76,7 +76,7 @@ impl RelayLimiter {
     /// shorter than that at which authors repeat statements, or repetitions would be dropped.
     pub fn new(interval: Duration) -> Self {
         Self {
-            interval,
+            min_relay_interval: interval,
             relay_times_by_message: BTreeMap::new(),
         }
     }
@@ -100,7 +100,7 @@ impl RelayLimiter {
             .iter_mut()
             .find(|(relayed_block, _)| *relayed_block == block);
         if let Some((_, relayed_at)) = earlier_relay {
-            if now.saturating_sub(*relayed_at) < self.interval {
+            if now.saturating_sub(*relayed_at) < self.min_relay_interval {
                 return false;
             }
             *relayed_at = now;

@@ -167,7 +167,7 @@ fn next_action(
     // belongs to that record's epoch.
     let record_at_head = disk.epoch_records.iter().find(|signed| {
         signed.record.predecessor_hash == next.validators.record_hash()
-            && signed.record.base_height.next() == next.height
+            && signed.record.starts_after_height.next() == next.height
             && !mutant!(StoredRecordIgnored)
     });
     if let Some(signed) = record_at_head {
@@ -292,7 +292,7 @@ pub fn proven_block(
     let adopted = epoch_records
         .iter()
         .filter(|signed| {
-            signed.record.base_height == height && signed.record.number > validators.epoch()
+            signed.record.starts_after_height == height && signed.record.number > validators.epoch()
         })
         .find_map(|signed| adopted_block(signed, log_records));
     if adopted.is_some() {
@@ -309,7 +309,7 @@ fn adopted_block(
     signed: &SignedRecord,
     log_records: &[LogRecord],
 ) -> Option<(FinalityProof, Bytes)> {
-    let handover = signed.record.handover.as_deref()?;
+    let handover = signed.record.lost_epoch_handover.as_deref()?;
     if !handover.finalizes_locked_base_block || mutant!(AdoptedBlockUnproven) {
         return None;
     }

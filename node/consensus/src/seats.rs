@@ -209,17 +209,17 @@ pub(crate) struct SeatChangeContext<'a> {
     pub(crate) validators: &'a ValidatorSet,
     /// Returns whether another node may take a validator's seat at once, because the validator's
     /// votes have stopped arriving or it has equivocated.
-    pub(crate) is_silent: &'a dyn Fn(&PublicKey) -> bool,
+    pub(crate) is_silent_or_equivocating: &'a dyn Fn(&PublicKey) -> bool,
     /// See [`PeerLivenessView::is_live`].
     pub(crate) is_live: &'a dyn Fn(&PublicKey) -> bool,
-    /// See [`PeerLivenessView::admins_forbid_replacement`].
-    pub(crate) admins_forbid_replacement: bool,
+    /// See [`PeerLivenessView::is_admin_replacement_forbidden`].
+    pub(crate) is_admin_replacement_forbidden: bool,
     /// See [`PeerLivenessView::authority_signs_short_form`].
     pub(crate) authority_signs_short_form: bool,
     /// See [`PeerLivenessView::allows_motions`].
     pub(crate) allows_motions: bool,
     /// The time of this node's wall clock, in seconds since 1970.
-    pub(crate) wall_clock_s: u64,
+    pub(crate) wall_clock_unix_seconds: u64,
 }
 
 impl SeatChangeContext<'_> {
@@ -255,7 +255,7 @@ impl SeatChangeContext<'_> {
             return Err(SeatChangeObjection::NoNumberLeftForRecovery);
         }
 
-        if self.admins_forbid_replacement && replaces_administrators(signed) {
+        if self.is_admin_replacement_forbidden && replaces_administrators(signed) {
             return Err(SeatChangeObjection::AdministratorsNotOptedIn);
         }
 
@@ -334,7 +334,7 @@ impl SeatChangeContext<'_> {
             return Err(SeatChangeObjection::MotionsNotAllowed);
         }
 
-        if check_motion_expiry(record, self.wall_clock_s).is_err()
+        if check_motion_expiry(record, self.wall_clock_unix_seconds).is_err()
             && !mutant!(ExpiredMotionPrevoted)
         {
             return Err(SeatChangeObjection::MotionExpired);
@@ -387,7 +387,7 @@ impl SeatChangeContext<'_> {
         decision: &ApprovableDecision,
     ) -> bool {
         signed.approvals.iter().any(|approval| {
-            approval.key == member.public_key && approval.verify(self.chain, decision)
+            approval.signer_key == member.public_key && approval.verify(self.chain, decision)
         })
     }
 
@@ -450,7 +450,7 @@ impl SeatChangeContext<'_> {
             let key = &leaving.public_key;
             let has_approved = self.has_approved(leaving, signed, decision);
             let may_be_replaced_at_once = has_approved
-                || (self.is_silent)(key)
+                || (self.is_silent_or_equivocating)(key)
                 || self.validators.is_vacant(key)
                 || self.validators.is_revoked(key);
 

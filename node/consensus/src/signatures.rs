@@ -129,7 +129,7 @@ pub(crate) struct ConsensusSigner {
     chain: ChainRef,
     key: KeyPair,
     own_key: PublicKey,
-    guard: DoubleSignGuard,
+    double_sign_guard: DoubleSignGuard,
     /// The highest position at which this key has signed, in this process or according to the log.
     highest_signed: Option<SigningPosition>,
 }
@@ -141,7 +141,7 @@ impl ConsensusSigner {
             chain,
             key,
             own_key: public_key,
-            guard: DoubleSignGuard::default(),
+            double_sign_guard: DoubleSignGuard::default(),
             highest_signed: None,
         }
     }
@@ -154,27 +154,28 @@ impl ConsensusSigner {
     /// Forgets the statements of the previous height. The highest signed position is kept, so that
     /// nothing more can be signed below it.
     pub(crate) fn reset_for_new_height(&mut self) {
-        self.guard = DoubleSignGuard::default();
+        self.double_sign_guard = DoubleSignGuard::default();
     }
 
     /// Records one of this node's votes while the log of the current height is replayed. Returns
     /// `false` if the guard refuses it, which means that the log contradicts itself.
     pub(crate) fn restore_vote(&mut self, vote: &Vote) -> bool {
         let message = vote.sign_bytes(&self.chain);
-        self.guard.admit(vote.round, vote.kind.into(), &message)
+        self.double_sign_guard
+            .admit(vote.round, vote.kind.into(), &message)
     }
 
     /// Records one of this node's proposals, as [`Self::restore_vote`] does a vote.
     pub(crate) fn restore_proposal(&mut self, proposal: &Proposal) -> bool {
         let message = proposal.sign_bytes(&self.chain);
-        self.guard
+        self.double_sign_guard
             .admit(proposal.round, SignedMessageKind::Proposal, &message)
     }
 
     /// Returns whether this node remembers signing exactly this vote at the current height.
     pub(crate) fn has_signed_vote(&self, vote: &Vote) -> bool {
         let message = vote.sign_bytes(&self.chain);
-        self.guard
+        self.double_sign_guard
             .signed_digest(vote.round, vote.kind.into())
             .is_some_and(|digest| *digest == Hash::sha256(&message))
     }
@@ -222,7 +223,7 @@ impl ConsensusSigner {
             return false;
         }
 
-        self.guard
+        self.double_sign_guard
             .signed_digest(position.round, position.kind)
             .is_none()
     }
@@ -238,7 +239,10 @@ impl ConsensusSigner {
             return Ok(None);
         }
 
-        if !self.guard.admit(position.round, position.kind, message) {
+        if !self
+            .double_sign_guard
+            .admit(position.round, position.kind, message)
+        {
             let statement_name = match position.kind {
                 SignedMessageKind::Proposal => "proposal",
                 SignedMessageKind::Prevote | SignedMessageKind::Precommit => "vote",
@@ -332,7 +336,10 @@ mod tests {
         for round in 0..2 * u32::try_from(MAX_GUARDED_ROUNDS).unwrap() {
             assert!(signer.sign_vote(vote(round, None)).unwrap().is_some());
         }
-        assert_eq!(signer.guard.digests_by_round.len(), MAX_GUARDED_ROUNDS);
+        assert_eq!(
+            signer.double_sign_guard.digests_by_round.len(),
+            MAX_GUARDED_ROUNDS
+        );
         assert_eq!(
             signer.sign_vote(vote(3, None)),
             Ok(None),

@@ -14,7 +14,7 @@ use crate::input::BlockSummary;
 #[derive(Debug)]
 pub(crate) struct BlockSummaryCache {
     read_block_summary: fn(&[u8]) -> Option<BlockSummary>,
-    newest: Option<(Bytes, BlockSummary)>,
+    last_block_and_summary: Option<(Bytes, BlockSummary)>,
 }
 
 impl BlockSummaryCache {
@@ -22,13 +22,13 @@ impl BlockSummaryCache {
     pub(crate) fn new(read_summary: fn(&[u8]) -> Option<BlockSummary>) -> Self {
         Self {
             read_block_summary: read_summary,
-            newest: None,
+            last_block_and_summary: None,
         }
     }
 
     /// Returns the summary of an encoded block, if it is cached.
     pub(crate) fn cached(&self, block: &Bytes) -> Option<BlockSummary> {
-        let (cached_block, summary) = self.newest.as_ref()?;
+        let (cached_block, summary) = self.last_block_and_summary.as_ref()?;
 
         // Compare all bytes, not only the header's hash. A summary also confirms that the header
         // commits to the transactions, and a peer may send the same header with other transactions.
@@ -42,7 +42,7 @@ impl BlockSummaryCache {
         }
 
         let summary = (self.read_block_summary)(block)?;
-        self.newest = Some((block.clone(), summary));
+        self.last_block_and_summary = Some((block.clone(), summary));
         Some(summary)
     }
 }

@@ -32,9 +32,9 @@ pub(crate) fn set(epoch: u64, members: &[u8]) -> ValidatorSet {
         kind: RecordKind::Planned,
         predecessor_hash: Hash([0; 32]),
         members: members.iter().copied().map(member).collect(),
-        base_height: Height(0),
+        starts_after_height: Height(0),
         expiry_height: None,
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     };
     ValidatorSet::new(&chain(), &record, QuorumRule::Byzantine)
@@ -44,8 +44,8 @@ pub(crate) fn set(epoch: u64, members: &[u8]) -> ValidatorSet {
 pub(crate) fn testimony(from: PublicKey, highest_vote: Option<SignedVote>) -> Input {
     Input::HighestVoteSeen(AmnesiaCheckAnswer {
         from,
-        highest_vote,
+        highest_vote_of_asker: highest_vote,
         head_height: Height(0),
-        is_unfit: false,
+        may_have_lost_votes: false,
     })
 }

@@ -53,7 +53,7 @@ pub struct Validator {
 #[derive(Debug, Default)]
 struct RecordProposalBackoff {
     /// The height at which this node last proposed a record, and that record's epoch.
-    last_proposed: Option<(Height, Epoch)>,
+    last_proposed_height_and_epoch: Option<(Height, Epoch)>,
     /// How many times in a row a proposed record was not finalised, up to `MAX_BACKOFF_EXPONENT`.
     consecutive_failures: u32,
     /// This node proposes no record at all below this height.
@@ -66,7 +66,7 @@ impl Validator {
         Self {
             agent: Agent::new(agent_config, config.chain),
             heartbeats: Heartbeats::new(&config),
-            full_seal_veto_period: Duration::from_millis(config.timing.seal_veto_ms),
+            full_seal_veto_period: Duration::from_millis(config.timing.seal_veto_period_ms),
             driver: Driver::new(config),
             pending_records: PendingRecords::default(),
             peer_liveness: PeerLivenessView::default(),
@@ -258,15 +258,15 @@ impl Validator {
             rules: &self.agent.config().seat_change_rules,
             obeyed_authority_generation: self.peer_liveness.obeyed_authority_generation,
             validators,
-            is_silent: &|key| self.driver.is_silent(now, key),
+            is_silent_or_equivocating: &|key| self.driver.is_silent(now, key),
             is_live: &|key| {
                 self.peer_liveness
                     .is_live(&self.driver, now, validators, key)
             },
-            admins_forbid_replacement: self.peer_liveness.admins_forbid_replacement,
+            is_admin_replacement_forbidden: self.peer_liveness.is_admin_replacement_forbidden,
             authority_signs_short_form: self.peer_liveness.authority_signs_short_form,
             allows_motions: self.peer_liveness.allows_motions,
-            wall_clock_s: self.peer_liveness.wall_clock_s(now),
+            wall_clock_unix_seconds: self.peer_liveness.wall_clock_s(now),
         };
         seat_view.judge(signed, now.saturating_sub(received_at))
     }
@@ -290,7 +290,7 @@ impl Validator {
                 && (*round == Round(0) || mutant!(OfferedInEveryRound))
             {
                 *record = self.record_to_propose(now).cloned();
-                self.record_proposal_backoff.last_proposed = record
+                self.record_proposal_backoff.last_proposed_height_and_epoch = record
                     .as_ref()
                     .map(|signed| (*height, signed.record.number));
             }
@@ -380,7 +380,7 @@ impl RecordProposalBackoff {
     /// Updates the back-off once the height at which this node proposed a record is decided.
     fn on_new_height(&mut self, height: Height, pending: &PendingRecords) {
         let decided_attempt = self
-            .last_proposed
+            .last_proposed_height_and_epoch
             .take_if(|(proposed_at, _)| *proposed_at < height);
         let Some((_, proposed_epoch)) = decided_attempt else {
             return;

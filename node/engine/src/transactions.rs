@@ -119,7 +119,7 @@ struct BatchAwaitingRelay {
     gossip_token: GossipMessageToken,
     queued_at: Instant,
     /// The transactions that the batch added to the pool.
-    new_hashes: Vec<B256>,
+    added_transaction_hashes: Vec<B256>,
 }
 
 /// A handle that passes transactions to the [`TransactionTasks`]. It is cheap to clone.
@@ -140,7 +140,7 @@ pub struct TransactionGossip {
 
 /// The tasks that process transactions from clients and peers.
 pub struct TransactionTasks {
-    handle: TransactionGossip,
+    gossip: TransactionGossip,
     outbox: mpsc::Receiver<Tx>,
     inbox: mpsc::Receiver<PeerTransactionBatch>,
     relay_queue: mpsc::Receiver<BatchAwaitingRelay>,
@@ -171,7 +171,7 @@ pub fn new(
         tracing_spans: spans,
     };
     let tasks = TransactionTasks {
-        handle: handle.clone(),
+        gossip: handle.clone(),
         outbox: outbox_receiver,
         inbox: inbox_receiver,
         relay_queue: relay_receiver,
@@ -321,7 +321,7 @@ impl TransactionGossip {
                 let candidate = BatchAwaitingRelay {
                     gossip_token: token,
                     queued_at: Instant::now(),
-                    new_hashes: hashes,
+                    added_transaction_hashes: hashes,
                 };
                 if let Err(error) = self.relay_queue.try_send(candidate) {
                     self.network.ignore(error.into_inner().gossip_token);
@@ -379,7 +379,7 @@ impl TransactionTasks {
     /// Runs the tasks until every handle is dropped. `caught_up` must resolve when this node holds
     /// the newest blocks and is connected to a quorum.
     pub async fn run(self, readmission: TxJournalReadmission, caught_up: impl Future<Output = ()>) {
-        let handle = self.handle;
+        let handle = self.gossip;
         let finish_readmission = async {
             caught_up.await;
             readmission.finish(&handle).await;
@@ -438,7 +438,7 @@ impl TxJournalReadmission {
         // Give the pool the current hard fork and chain parameters now. Otherwise it would get them
         // only with the next block, and until then accept transactions that no block can include.
         if let Ok(forks) = chain.forks() {
-            txpool.follow_fork(forks.in_force);
+            txpool.follow_fork(forks.fork_before_next_activation);
         }
         txpool.follow_params(chain.next_params());
 
@@ -594,7 +594,7 @@ async fn relay_unincluded_batches(
         // verdict, because gossip forgets them after a while.
         for candidate in candidates.drain(..) {
             let is_recent = candidate.queued_at.elapsed() <= MAX_RELAY_AGE;
-            if is_recent && handle.is_any_in_pool(&candidate.new_hashes) {
+            if is_recent && handle.is_any_in_pool(&candidate.added_transaction_hashes) {
                 handle.network.accept(candidate.gossip_token);
             }
         }
@@ -686,10 +686,10 @@ fn remind_leaders(handle: &TransactionGossip, progress: &mut TxInclusionProgress
 
     // Assume that the validator that built the head block is still the leader.
     let head = handle.chain.head();
-    let members = head.validators.members();
+    let members = head.next_block_validators.members();
     let leader_index = head
         .block_builder
-        .and_then(|key| head.validators.position(&key))
+        .and_then(|key| head.next_block_validators.position(&key))
         .unwrap_or(0);
     let next_leader_index = (leader_index + 1) % members.len();
 

@@ -46,7 +46,7 @@ fn from_slot(value: U256) -> ForkSchedule {
     }
 
     ForkSchedule {
-        in_force: Fork(in_force),
+        fork_before_next_activation: Fork(in_force),
         next_activation: (next_fork != 0).then_some(ForkActivation {
             fork: Fork(next_fork),
             height: Height(height),
@@ -59,7 +59,7 @@ pub(crate) fn to_slot(schedule: &ForkSchedule) -> (U256, U256) {
     let (height, next_fork) = schedule
         .next_activation
         .map_or((0, 0), |next| (next.height.0, next.fork.0));
-    let value = U256::from_limbs([height, next_fork, schedule.in_force.0, 0]);
+    let value = U256::from_limbs([height, next_fork, schedule.fork_before_next_activation.0, 0]);
     (SLOT, value)
 }
 

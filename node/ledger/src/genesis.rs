@@ -167,14 +167,14 @@ pub struct ChainSpec {
     pub initial_max_block_bytes: usize,
     /// The limit on the bytes of logs in a block ([`crate::receipts::log_bytes`]). It is `None` on
     /// chains created by earlier releases.
-    pub max_log_bytes: Option<u64>,
+    pub max_log_bytes_per_block: Option<u64>,
     /// The timestamp from which blocks follow Osaka's rules. `None` if the genesis schedules no
     /// Osaka.
     pub osaka_time: Option<u64>,
     /// Whether a transaction may lack a chain id (EIP-155).
     pub allows_unprotected_txs: bool,
     /// Whether senders and deployers need a role from block 0 on ([`crate::permissions`]).
-    pub has_permissions: bool,
+    pub requires_roles_from_genesis: bool,
     /// The keys that may sign epoch records. If there are none, no block ever carries a record.
     pub authorities: GenesisAuthorities,
     /// Block 0.
@@ -223,7 +223,7 @@ impl ChainSpec {
         if doc.axolotl().requires_account_roles && !has_administrator(&state) {
             faults.add("alloc", FieldFault::NoAdministrator);
         }
-        if let Some(contract) = ChainParams::of_genesis(&doc).account_rules {
+        if let Some(contract) = ChainParams::of_genesis(&doc).account_rules_contract {
             let account = state
                 .accounts
                 .get(&crate::state::account_key(&contract.0.into()));
@@ -269,10 +269,10 @@ impl ChainSpec {
             initial_base_fee_floor: doc.axolotl().base_fee_floor,
             initial_max_block_bytes: usize::try_from(doc.axolotl().max_block_bytes)
                 .unwrap_or(usize::MAX),
-            max_log_bytes: doc.axolotl().max_log_bytes_per_block,
+            max_log_bytes_per_block: doc.axolotl().max_log_bytes_per_block,
             osaka_time,
             allows_unprotected_txs: doc.axolotl().allows_unprotected_transactions,
-            has_permissions: doc.axolotl().requires_account_roles,
+            requires_roles_from_genesis: doc.axolotl().requires_account_roles,
             authorities: doc.axolotl().authorities(),
             genesis_block: Block::new(header, Vec::new(), Vec::new()),
             genesis: doc,
@@ -286,7 +286,7 @@ impl ChainSpec {
             gas_limit: self.initial_gas_limit,
             base_fee_floor: self.initial_base_fee_floor,
             max_block_bytes: self.initial_max_block_bytes as u64,
-            requires_account_roles: self.has_permissions,
+            requires_account_roles: self.requires_roles_from_genesis,
             ..ChainParams::of_genesis(&self.genesis)
         }
     }
@@ -313,7 +313,7 @@ impl ChainSpec {
         BlockLimits {
             gas_limit: self.initial_gas_limit,
             max_block_bytes: self.initial_max_block_bytes as u64,
-            max_log_bytes_per_block: self.max_log_bytes,
+            max_log_bytes_per_block: self.max_log_bytes_per_block,
         }
     }
 

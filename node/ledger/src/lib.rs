@@ -15,7 +15,7 @@
 //! - Transactions without a chain id are valid where the genesis says so
 //!   ([`ChainSpec::allows_unprotected_txs`]).
 //! - Senders and deployers need a role where the genesis says so ([`permissions`]).
-//! - The chain limits the bytes of logs in a block ([`ChainSpec::max_log_bytes`]).
+//! - The chain limits the bytes of logs in a block ([`ChainSpec::max_log_bytes_per_block`]).
 //! - The only EIP-7685 request is an epoch record of Axolotl ([`block::RECORD_REQUEST_TYPE`]).
 //! - A record may activate a later fork at a height ([`forks`]), or change limits, fees and
 //!   permissions ([`params`]).

@@ -47,7 +47,9 @@ fn to_words(params: &ChainParams) -> [U256; 4] {
     let recipient = params.fee_recipient.unwrap_or(AccountAddress::ZERO);
     let [low, middle, high, _] = U256::from_be_slice(&recipient.0).into_limbs();
     let fee_multiple = params.max_base_fee_multiple.map_or(0, NonZeroU64::get);
-    let release = params.oldest_release.map_or(0, |release| release as u64);
+    let release = params
+        .oldest_allowed_release
+        .map_or(0, |release| release as u64);
     [
         U256::from_limbs([
             params.gas_limit,
@@ -70,7 +72,12 @@ fn to_words(params: &ChainParams) -> [U256; 4] {
 
 /// Returns the address of the account rules contract as a storage word, or zero if there is none.
 fn rules_word(params: &ChainParams) -> U256 {
-    U256::from_be_slice(&params.account_rules.unwrap_or(AccountAddress::ZERO).0)
+    U256::from_be_slice(
+        &params
+            .account_rules_contract
+            .unwrap_or(AccountAddress::ZERO)
+            .0,
+    )
 }
 
 /// Unpacks the output of [`to_words`] and [`rules_word`].
@@ -102,9 +109,10 @@ fn from_words([limits, fees_and_timing, recipient, reward]: [U256; 4], rules: U2
         fee_recipient: AccountAddress(recipient.into_array()).non_zero(),
         block_reward: Wei(reward.saturating_to()),
         requires_account_roles: switches & 1 != 0,
-        account_rules: AccountAddress(Address::from_word(rules.into()).into_array()).non_zero(),
+        account_rules_contract: AccountAddress(Address::from_word(rules.into()).into_array())
+            .non_zero(),
         authority_signs_short_form: switches & 2 != 0,
-        oldest_release: OldestRelease::from_repr((switches >> RELEASE_SHIFT) as u8),
+        oldest_allowed_release: OldestRelease::from_repr((switches >> RELEASE_SHIFT) as u8),
     }
 }
 
@@ -151,7 +159,7 @@ pub fn params_schedule(
     };
     let in_force = read_params(IN_FORCE_SLOT, RULES_IN_FORCE_SLOT)?;
     Ok(ParamsSchedule {
-        in_force,
+        params_before_scheduled_change: in_force,
         scheduled_params: next,
     })
 }
@@ -164,9 +172,12 @@ pub(crate) fn to_slots(schedule: &ParamsSchedule) -> impl Iterator<Item = (U256,
     let activation_height = U256::from(scheduled.map_or(0, |next| next.activation_height.0));
 
     // The slots are consecutive, in the order that the module documentation lists.
-    let words = [to_words(&schedule.in_force), next_words.unwrap_or_default()];
+    let words = [
+        to_words(&schedule.params_before_scheduled_change),
+        next_words.unwrap_or_default(),
+    ];
     let rules = [
-        rules_word(&schedule.in_force),
+        rules_word(&schedule.params_before_scheduled_change),
         next_rules.unwrap_or_default(),
     ];
     let values = words

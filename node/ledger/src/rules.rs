@@ -167,7 +167,7 @@ pub(crate) fn read_schedule(
             match value.as_u64() {
                 None => add_fault(ForkConfigFault::NotANumber),
                 Some(found) if found > limit => {
-                    add_fault(ForkConfigFault::AfterGenesis { found, limit })
+                    add_fault(ForkConfigFault::AfterGenesis { found, limit });
                 }
                 Some(found) if field == "pragueTime" => prague_time = Some(found),
                 Some(_) => {}

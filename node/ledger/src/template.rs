@@ -136,7 +136,7 @@ impl TemplateFile {
         }
 
         let params = ChainParams {
-            oldest_release: template.oldest_release_of_new_chain(),
+            oldest_allowed_release: template.oldest_release_of_new_chain(),
             ..spec.genesis_params()
         };
         if let Err(slow) = check_execution_time(&params, &spec.genesis.axolotl().timing) {

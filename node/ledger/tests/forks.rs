@@ -32,9 +32,9 @@ fn record(chain: &TestChain, change: ForkChange) -> EpochRecord {
         kind: RecordKind::Fork(change),
         predecessor_hash: chain.validators.record_hash(),
         members: chain.validators.members().to_vec(),
-        base_height: Height(chain.head.number),
+        starts_after_height: Height(chain.head.number),
         expiry_height: None,
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     }
 }

@@ -21,9 +21,9 @@ fn sample() -> &'static (Vec<u8>, Block) {
             kind: RecordKind::Planned,
             predecessor_hash: chain.validators.record_hash(),
             members: (2..=5).map(member).collect(),
-            base_height: Height(0),
+            starts_after_height: Height(0),
             expiry_height: None,
-            handover: None,
+            lost_epoch_handover: None,
             ownership: None,
         };
         let signed = record.sign(&chain.spec.chain, &authority());

@@ -141,7 +141,7 @@ fn a_transaction_whose_logs_fit_no_block_is_discarded() {
 #[test]
 fn chains_of_earlier_releases_have_no_log_limit() {
     let mut chain = chain(None, false);
-    assert_eq!(chain.spec.max_log_bytes, None);
+    assert_eq!(chain.spec.max_log_bytes_per_block, None);
     let built = chain.add(vec![logs(0, 80, 64 << 10, 60_000_000)]);
     assert!(log_bytes(&built.receipts[0].logs) > 5 << 20);
 }

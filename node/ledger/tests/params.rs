@@ -38,9 +38,9 @@ pub(crate) fn record(chain: &TestChain, change: ParamsChange) -> (EpochRecord, B
         kind: RecordKind::Params(change),
         predecessor_hash: chain.validators.record_hash(),
         members: chain.validators.members().to_vec(),
-        base_height: Height(chain.head.number),
+        starts_after_height: Height(chain.head.number),
         expiry_height: None,
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     };
     let request = encode_record(&record.clone().sign(&chain.spec.chain, &authority()));

@@ -84,7 +84,7 @@ fn every_validator_refuses_the_block_of_a_proposer_that_includes_an_unlisted_sen
     // The liar ignores the roles; everything else in its block is right.
     let mut liar = self::chain();
     liar.spec = Arc::new(ChainSpec {
-        has_permissions: false,
+        requires_roles_from_genesis: false,
         ..(*liar.spec).clone()
     });
     let forged = liar.build(&mut Queue::new(vec![tx.clone()])).block;

@@ -23,9 +23,9 @@ fn record(chain: &TestChain) -> EpochRecord {
         kind: RecordKind::Planned,
         predecessor_hash: chain.validators.record_hash(),
         members: (2..=5).map(member).collect(),
-        base_height: Height(0),
+        starts_after_height: Height(0),
         expiry_height: Some(Height(2)),
-        handover: None,
+        lost_epoch_handover: None,
         ownership: chain.validators.ownership().cloned().map(Box::new),
     }
 }
@@ -99,18 +99,18 @@ fn an_invalid_or_inapplicable_record_is_refused() {
 /// A record by which epoch 5 of members 1, 2, 5 and 6 succeeds this chain's; with acknowledgements.
 fn recovery(chain: &TestChain, kind: RecordKind, by: &[u8]) -> SignedRecord {
     let ballot = Ballot {
-        registry_start: RegistryStart {
+        opening_registry_run: RegistryStart {
             start_number: 1,
             id: StartId([1; 16]),
         },
-        attempt: 1,
+        attempt_number: 1,
     };
     let record = EpochRecord {
         number: Epoch(5),
         kind,
         members: [1, 2, 5, 6].map(member).to_vec(),
         expiry_height: None,
-        handover: Some(Box::new(EpochHandover {
+        lost_epoch_handover: Some(Box::new(EpochHandover {
             ballot,
             seal_statements: Vec::new(),
             base_block_hash: Hash(chain.hash.0),
@@ -167,7 +167,7 @@ fn the_first_block_of_a_recovery_epoch_carries_its_record() {
         another.record.number = Epoch(6);
         let forged = {
             let mut forged = good.clone();
-            forged.signature = planned.signature;
+            forged.authority_signature = planned.authority_signature;
             forged
         };
         // After an operator accepted a loss one old member is enough.

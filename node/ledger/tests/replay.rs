@@ -172,7 +172,7 @@ fn simulated(
         parent_hash,
         parent_state: state,
         validates_calls: validates,
-        logs_transfers: !validates,
+        should_log_ether_transfers: !validates,
         total_gas_cap: u64::MAX,
     };
     let memory = Left(Cell::new(1 << 30));

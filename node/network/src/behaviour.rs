@@ -59,7 +59,7 @@ pub(crate) struct GossipTopics {
     pub(crate) consensus_direct: gossipsub::IdentTopic,
     pub(crate) transactions: gossipsub::IdentTopic,
     pub(crate) transactions_direct: gossipsub::IdentTopic,
-    pub(crate) records: gossipsub::IdentTopic,
+    pub(crate) epoch_records: gossipsub::IdentTopic,
 }
 
 impl GossipTopics {
@@ -70,7 +70,7 @@ impl GossipTopics {
             consensus_direct: gossipsub::IdentTopic::new(format!("{base}/consensus/direct")),
             transactions: gossipsub::IdentTopic::new(format!("{base}/tx")),
             transactions_direct: gossipsub::IdentTopic::new(format!("{base}/tx/direct")),
-            records: gossipsub::IdentTopic::new(format!("{base}/record")),
+            epoch_records: gossipsub::IdentTopic::new(format!("{base}/record")),
         }
     }
 
@@ -165,7 +165,11 @@ fn gossip(topics: &GossipTopics, max_block_bytes: usize) -> Result<Gossip, Netwo
         .build()
         .map_err(NetworkError::setup)?;
 
-    let relayed_topics = [&topics.consensus, &topics.transactions, &topics.records];
+    let relayed_topics = [
+        &topics.consensus,
+        &topics.transactions,
+        &topics.epoch_records,
+    ];
     let all_topics = || relayed_topics.into_iter().chain(topics.direct());
     let topic_hashes: HashSet<_> = all_topics().map(gossipsub::IdentTopic::hash).collect();
     let mut gossip = Gossip::new_with_subscription_filter_and_transform(
@@ -337,7 +341,7 @@ mod tests {
             "axolotl/1337/abababab/tx"
         );
         assert_eq!(
-            topics.records.hash().as_str(),
+            topics.epoch_records.hash().as_str(),
             "axolotl/1337/abababab/record"
         );
         let direct = topics.direct().map(|topic| topic.hash().into_string());

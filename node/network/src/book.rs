@@ -34,13 +34,14 @@ pub(crate) struct BookPeer {
     /// Addresses at which the peer was reached or that it advertised, best first.
     pub(crate) addresses: Vec<String>,
     /// When the peer was last connected, in Unix seconds; 0 if it never was.
-    pub(crate) last_connected_s: u64,
+    #[serde(rename = "last_connected_s")]
+    pub(crate) last_connected_unix_s: u64,
 }
 
 impl Book {
     /// Creates a book of the most recently connected peers.
     pub(crate) fn new(mut peers: Vec<BookPeer>) -> Self {
-        peers.sort_by_key(|peer| (u64::MAX - peer.last_connected_s, peer.public_key));
+        peers.sort_by_key(|peer| (u64::MAX - peer.last_connected_unix_s, peer.public_key));
         peers.truncate(MAX_BOOK_PEERS);
         Self {
             version: VERSION,
@@ -121,7 +122,7 @@ mod tests {
         BookPeer {
             public_key: KeyPair::from_seed(&[seed; 32]).public(),
             addresses: vec![format!("/ip4/127.0.0.1/tcp/{seed}")],
-            last_connected_s,
+            last_connected_unix_s: last_connected_s,
         }
     }
 

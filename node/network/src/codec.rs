@@ -57,22 +57,22 @@ pub struct PeerStatus {
     /// Hash of that block.
     pub head_hash: Hash,
     /// The node holds every block from this height up.
-    pub oldest_height: Height,
+    pub oldest_held_height: Height,
     /// Epoch that governs the node's next block.
     pub epoch: Epoch,
     /// The epoch in which the node is sealed, that is, has promised to stop voting. The node is
     /// sealed in all earlier epochs too.
     pub sealed_epoch: Option<Epoch>,
     /// Whether the node must not vote from its data volume.
-    pub is_unfit: bool,
+    pub is_unfit_to_vote: bool,
     /// The node's software version, at most [`MAX_VERSION_LEN`] bytes.
-    pub version: String,
+    pub software_version: String,
     /// The receiver's highest vote that the sender holds. The receiver checks with it whether it
     /// has lost votes (the amnesia check). This crate does not decode the bytes.
     pub receiver_highest_vote: Option<Bytes>,
     /// The receiver's signed note that it is sealed, if the sender holds one. This crate does not
     /// decode the bytes.
-    pub receiver_seal: Option<Bytes>,
+    pub receiver_sealed_note: Option<Bytes>,
 }
 
 /// A block with the proof that it is final.
@@ -84,19 +84,19 @@ pub struct SyncBlock {
     /// The encoded block.
     pub encoded_block: Bytes,
     /// Proof that the block is final.
-    pub proof: FinalityProof,
+    pub finality_proof: FinalityProof,
 }
 
 impl SyncBlock {
     /// Returns the height of the block, according to its proof.
     pub fn height(&self) -> Height {
-        self.proof.height()
+        self.finality_proof.height()
     }
 
     /// Returns the approximate size in bytes.
     pub fn size(&self) -> usize {
         let record_bytes: usize = self.records.iter().map(SignedRecord::size).sum();
-        self.encoded_block.len() + self.proof.size() + record_bytes
+        self.encoded_block.len() + self.finality_proof.size() + record_bytes
     }
 }
 
@@ -141,26 +141,34 @@ fn check_limit(what: &'static str, found: usize, max: usize) -> Result<(), WireE
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WireStatus {
     chain_id: u64,
-    genesis: ByteArray<32>,
+    #[serde(rename = "genesis")]
+    genesis_hash: ByteArray<32>,
     height: Height,
-    oldest: Height,
-    head: ByteArray<32>,
+    #[serde(rename = "oldest")]
+    oldest_held_height: Height,
+    #[serde(rename = "head")]
+    head_hash: ByteArray<32>,
     epoch: Epoch,
-    sealed: Option<Epoch>,
-    unfit: bool,
-    version: String,
-    vote: Option<ByteBuf>,
-    seal: Option<ByteBuf>,
+    #[serde(rename = "sealed")]
+    sealed_epoch: Option<Epoch>,
+    #[serde(rename = "unfit")]
+    is_unfit_to_vote: bool,
+    #[serde(rename = "version")]
+    software_version: String,
+    #[serde(rename = "vote")]
+    receiver_highest_vote: Option<ByteBuf>,
+    #[serde(rename = "seal")]
+    receiver_sealed_note: Option<ByteBuf>,
     /// Whether the sender promises to start an exchange whenever its status changes. It does so
     /// only if it has no other connection to the receiver's key.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) pushes: bool,
+    #[serde(rename = "pushes", default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) promises_to_push_changes: bool,
 }
 
 impl From<PeerStatus> for WireStatus {
     fn from(status: PeerStatus) -> Self {
         // Truncate the version at a character boundary: the receiver refuses one that is too long.
-        let mut version = status.version;
+        let mut version = status.software_version;
         let end = (0..=MAX_VERSION_LEN)
             .rev()
             .find(|end| version.is_char_boundary(*end))
@@ -169,21 +177,21 @@ impl From<PeerStatus> for WireStatus {
 
         Self {
             chain_id: status.chain.id.0,
-            genesis: ByteArray::new(status.chain.genesis_hash.0),
+            genesis_hash: ByteArray::new(status.chain.genesis_hash.0),
             height: status.height,
-            oldest: status.oldest_height,
-            head: ByteArray::new(status.head_hash.0),
+            oldest_held_height: status.oldest_held_height,
+            head_hash: ByteArray::new(status.head_hash.0),
             epoch: status.epoch,
-            sealed: status.sealed_epoch,
-            unfit: status.is_unfit,
-            version,
-            vote: status
+            sealed_epoch: status.sealed_epoch,
+            is_unfit_to_vote: status.is_unfit_to_vote,
+            software_version: version,
+            receiver_highest_vote: status
                 .receiver_highest_vote
                 .map(|vote| ByteBuf::from(vote.to_vec())),
-            seal: status
-                .receiver_seal
+            receiver_sealed_note: status
+                .receiver_sealed_note
                 .map(|seal| ByteBuf::from(seal.to_vec())),
-            pushes: false,
+            promises_to_push_changes: false,
         }
     }
 }
@@ -192,28 +200,32 @@ impl TryFrom<WireStatus> for PeerStatus {
     type Error = WireError;
 
     fn try_from(wire: WireStatus) -> Result<Self, WireError> {
-        check_limit("version", wire.version.len(), MAX_VERSION_LEN)?;
-        if let Some(vote) = &wire.vote {
+        check_limit("version", wire.software_version.len(), MAX_VERSION_LEN)?;
+        if let Some(vote) = &wire.receiver_highest_vote {
             check_limit("vote", vote.len(), MAX_VOTE_BYTES)?;
         }
-        if let Some(seal) = &wire.seal {
+        if let Some(seal) = &wire.receiver_sealed_note {
             check_limit("seal", seal.len(), MAX_SEAL_BYTES)?;
         }
 
         Ok(Self {
             chain: ChainRef {
                 id: ChainId(wire.chain_id),
-                genesis_hash: Hash(wire.genesis.into_array()),
+                genesis_hash: Hash(wire.genesis_hash.into_array()),
             },
             height: wire.height,
-            oldest_height: wire.oldest,
-            head_hash: Hash(wire.head.into_array()),
+            oldest_held_height: wire.oldest_held_height,
+            head_hash: Hash(wire.head_hash.into_array()),
             epoch: wire.epoch,
-            sealed_epoch: wire.sealed,
-            is_unfit: wire.unfit,
-            version: wire.version,
-            receiver_highest_vote: wire.vote.map(|vote| Bytes::from(vote.into_vec())),
-            receiver_seal: wire.seal.map(|seal| Bytes::from(seal.into_vec())),
+            sealed_epoch: wire.sealed_epoch,
+            is_unfit_to_vote: wire.is_unfit_to_vote,
+            software_version: wire.software_version,
+            receiver_highest_vote: wire
+                .receiver_highest_vote
+                .map(|vote| Bytes::from(vote.into_vec())),
+            receiver_sealed_note: wire
+                .receiver_sealed_note
+                .map(|seal| Bytes::from(seal.into_vec())),
         })
     }
 }
@@ -226,40 +238,50 @@ impl TryFrom<WireStatus> for PeerStatus {
 /// - `pool`: a page of the transaction pool.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SyncRequest {
-    pub(crate) from: Height,
-    pub(crate) count: u32,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) locked: Option<ByteArray<32>>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) receipts: bool,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) snapshot: Option<ByteBuf>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) pool: Option<ByteBuf>,
+    #[serde(rename = "from")]
+    pub(crate) first_height: Height,
+    #[serde(rename = "count")]
+    pub(crate) block_count: u32,
+    #[serde(rename = "locked", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) locked_block_hash: Option<ByteArray<32>>,
+    #[serde(
+        rename = "receipts",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub(crate) wants_receipts: bool,
+    #[serde(rename = "snapshot", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) state_part_request: Option<ByteBuf>,
+    #[serde(rename = "pool", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) txpool_page_request: Option<ByteBuf>,
     /// Whether the serving peer may send certificates that it has not verified. Earlier releases
     /// hold only verified certificates, and ignore this field.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) unverified: bool,
+    #[serde(
+        rename = "unverified",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub(crate) accepts_unverified_certificates: bool,
 }
 
 impl SyncRequest {
     /// Asks for blocks of the chain.
     pub(crate) fn blocks(from: Height, count: u32) -> Self {
         Self {
-            from,
-            count,
-            locked: None,
-            receipts: false,
-            snapshot: None,
-            pool: None,
-            unverified: false,
+            first_height: from,
+            block_count: count,
+            locked_block_hash: None,
+            wants_receipts: false,
+            state_part_request: None,
+            txpool_page_request: None,
+            accepts_unverified_certificates: false,
         }
     }
 
     /// Asks for the receipts of blocks.
     pub(crate) fn receipts(from: Height, count: u32) -> Self {
         Self {
-            receipts: true,
+            wants_receipts: true,
             ..Self::blocks(from, count)
         }
     }
@@ -267,7 +289,7 @@ impl SyncRequest {
     /// Asks for a part of the state.
     pub(crate) fn snapshot(request: &[u8]) -> Self {
         Self {
-            snapshot: Some(ByteBuf::from(request)),
+            state_part_request: Some(ByteBuf::from(request)),
             ..Self::blocks(Height(0), 0)
         }
     }
@@ -275,7 +297,7 @@ impl SyncRequest {
     /// Asks for a page of the transaction pool. To earlier releases this is a request for no blocks.
     pub(crate) fn pool(request: &[u8]) -> Self {
         Self {
-            pool: Some(ByteBuf::from(request)),
+            txpool_page_request: Some(ByteBuf::from(request)),
             ..Self::blocks(Height(0), 0)
         }
     }
@@ -283,14 +305,14 @@ impl SyncRequest {
     /// Asks for a block that is not final.
     pub(crate) fn locked(block: Hash) -> Self {
         Self {
-            locked: Some(ByteArray::new(block.0)),
+            locked_block_hash: Some(ByteArray::new(block.0)),
             ..Self::blocks(Height(0), 0)
         }
     }
 
     /// Returns how many items a request for `locked`, `receipts` or `snapshot` asks for.
     pub(crate) fn items(&self) -> u32 {
-        self.count.max(1)
+        self.block_count.max(1)
     }
 }
 
@@ -310,11 +332,12 @@ pub(crate) struct WireBlock {
         skip_serializing_if = "Vec::is_empty",
         deserialize_with = "bounded_list::<_, _, MAX_SYNC_RECORDS>"
     )]
-    records: Vec<WireBytes>,
-    #[serde(with = "cbor_bytes")]
-    block: Bytes,
-    #[serde(with = "cbor_bytes")]
-    proof: Bytes,
+    #[serde(rename = "records")]
+    encoded_epoch_records: Vec<WireBytes>,
+    #[serde(rename = "block", with = "cbor_bytes")]
+    encoded_block: Bytes,
+    #[serde(rename = "proof", with = "cbor_bytes")]
+    encoded_finality_proof: Bytes,
 }
 
 fn borsh_bytes<T: borsh::BorshSerialize>(value: &T) -> Bytes {
@@ -336,13 +359,13 @@ fn borsh_value<T: borsh::BorshDeserialize>(
 }
 
 impl SyncResponse {
-    /// Builds the response to [`SyncRequest::locked`], [`SyncRequest::receipts`] or
-    /// [`SyncRequest::snapshot`], which ask for items without proofs.
+    /// Builds the response to [`SyncRequest::locked_block_hash`], [`SyncRequest::wants_receipts`] or
+    /// [`SyncRequest::state_part_request`], which ask for items without proofs.
     pub(crate) fn items(items: impl Iterator<Item = Bytes>) -> Self {
         let without_proof = |block| WireBlock {
-            records: Vec::new(),
-            block,
-            proof: Bytes::new(),
+            encoded_epoch_records: Vec::new(),
+            encoded_block: block,
+            encoded_finality_proof: Bytes::new(),
         };
         let blocks = items.map(without_proof).collect();
         Self { blocks }
@@ -356,7 +379,11 @@ impl SyncResponse {
         transferred_bytes: usize,
     ) -> Result<Vec<Bytes>, WireError> {
         check_limit("count of blocks", self.blocks.len(), max_items)?;
-        let items: Vec<Bytes> = self.blocks.into_iter().map(|wire| wire.block).collect();
+        let items: Vec<Bytes> = self
+            .blocks
+            .into_iter()
+            .map(|wire| wire.encoded_block)
+            .collect();
 
         let content_bytes = items.iter().map(|item| item.len()).sum();
         let max_bytes = super::speed::max_transferred_bytes(content_bytes);
@@ -370,13 +397,13 @@ impl From<Vec<SyncBlock>> for SyncResponse {
         let blocks = blocks
             .into_iter()
             .map(|block| WireBlock {
-                records: block
+                encoded_epoch_records: block
                     .records
                     .iter()
                     .map(|record| WireBytes(borsh_bytes(record)))
                     .collect(),
-                block: block.encoded_block,
-                proof: borsh_bytes(&block.proof),
+                encoded_block: block.encoded_block,
+                encoded_finality_proof: borsh_bytes(&block.finality_proof),
             })
             .collect();
         Self { blocks }
@@ -391,12 +418,16 @@ impl TryFrom<SyncResponse> for Vec<SyncBlock> {
         let decode_block = |wire: WireBlock| {
             Ok(SyncBlock {
                 records: wire
-                    .records
+                    .encoded_epoch_records
                     .iter()
                     .map(decode_record)
                     .collect::<Result<_, _>>()?,
-                proof: borsh_value("proof", &wire.proof, MAX_PROOF_BYTES)?,
-                encoded_block: wire.block,
+                finality_proof: borsh_value(
+                    "proof",
+                    &wire.encoded_finality_proof,
+                    MAX_PROOF_BYTES,
+                )?,
+                encoded_block: wire.encoded_block,
             })
         };
 
@@ -414,7 +445,8 @@ pub(crate) struct TransactionsRequest {
 /// The number of transactions that were accepted for checking.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct TransactionsResponse {
-    pub(crate) taken: u32,
+    #[serde(rename = "taken")]
+    pub(crate) accepted_for_checking_count: u32,
 }
 
 /// A byte string.

@@ -30,7 +30,7 @@ pub(crate) struct Connection {
     /// `None` before the first pong, and after a failed ping.
     last_pong_at: Option<Instant>,
     /// When sync responses were last transferred to or from the peer, on any of its connections.
-    last_transfer_at: Option<Instant>,
+    last_sync_transfer_at: Option<Instant>,
     /// `None` while a ping is in flight.
     next_ping_at: Option<Instant>,
 }
@@ -44,7 +44,7 @@ impl Connection {
             opened_at: now,
             last_alive_at: now,
             last_pong_at: None,
-            last_transfer_at: None,
+            last_sync_transfer_at: None,
             next_ping_at: None,
         }
     }
@@ -57,7 +57,7 @@ impl Connection {
     /// Returns when the connection counts as dead, unless a sign of life arrives first.
     pub(crate) fn overdue_at(&self) -> Instant {
         let last_active_at = self
-            .last_transfer_at
+            .last_sync_transfer_at
             .map_or(self.last_alive_at, |at| at.max(self.last_alive_at));
 
         // Limit how long a transfer can postpone the deadline: the sync responses may be travelling
@@ -67,12 +67,12 @@ impl Connection {
 
     /// Records that bytes of sync responses were transferred to or from the peer.
     pub(crate) fn record_transfer(&mut self, now: Instant) {
-        self.last_transfer_at = Some(now);
+        self.last_sync_transfer_at = Some(now);
     }
 
     /// Returns whether bytes of sync responses were transferred recently.
     pub(crate) fn is_transferring(&self, now: Instant) -> bool {
-        self.last_transfer_at
+        self.last_sync_transfer_at
             .is_some_and(|at| now < at + PONG_OVERDUE)
     }
 

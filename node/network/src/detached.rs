@@ -19,13 +19,13 @@ pub fn detached(key: PublicKey, registry: &mut Registry) -> (Network, JoinHandle
     let (peers_sender, peers) = watch::channel(Arc::default());
     let shutdown = CancellationToken::new();
     let network = Network {
-        key,
+        own_public_key: key,
         transaction_commands: commands.clone(),
-        verdict_commands: commands.clone(),
+        gossip_verdict_commands: commands.clone(),
         commands,
         peers,
-        addresses: watch::channel(Vec::new()).1,
-        max_consensus_bytes: usize::MAX,
+        own_addresses: watch::channel(Vec::new()).1,
+        max_consensus_message_bytes: usize::MAX,
         metrics: NetworkMetrics::new(registry),
         sync_answer_bytes: super::speed::ByteCounter::default(),
         shutdown: shutdown.clone(),

@@ -98,7 +98,7 @@ impl NetworkService {
     fn own_status(&mut self, peer: &PublicKey) -> WireStatus {
         let status = (self.parts.status_source)(peer);
         let mut wire = WireStatus::from(status.clone());
-        wire.pushes = self.parts.peers.can_push(peer);
+        wire.promises_to_push_changes = self.parts.peers.can_push(peer);
 
         // An open request to the peer carries an older status, which may arrive after this status.
         // A node that pushes changes then cannot rely on the peer holding the newer status, so it
@@ -107,7 +107,7 @@ impl NetworkService {
             .open_status_requests
             .values()
             .any(|(asked, _)| asked == peer);
-        if !wire.pushes || !may_overtake {
+        if !wire.promises_to_push_changes || !may_overtake {
             self.parts.peers.status_sent(peer, status);
         }
         wire
@@ -136,7 +136,7 @@ impl NetworkService {
         peer: PublicKey,
         wire: WireStatus,
     ) -> Result<PeerStatus, RequestError> {
-        let peer_pushes_changes = wire.pushes;
+        let peer_pushes_changes = wire.promises_to_push_changes;
         let status = PeerStatus::try_from(wire).map_err(|error| {
             self.charge(&peer, PeerFault::Garbage);
             RequestError::from(error)
@@ -236,7 +236,7 @@ impl NetworkService {
                     let Some(commands) = self.parts.command_sender.upgrade() else {
                         return;
                     };
-                    if request.count as usize > MAX_SYNC_BLOCKS {
+                    if request.block_count as usize > MAX_SYNC_BLOCKS {
                         self.charge(&from, PeerFault::Oversized);
                         return;
                     }
@@ -305,7 +305,9 @@ impl NetworkService {
                     });
 
                     let taken = if is_queued { count } else { 0 };
-                    let response = TransactionsResponse { taken };
+                    let response = TransactionsResponse {
+                        accepted_for_checking_count: taken,
+                    };
                     let _ = self
                         .behaviour()
                         .transactions
@@ -400,14 +402,14 @@ fn sync_request_event(
 ) -> NetworkEvent {
     let item_count = request.items();
 
-    if let Some(block_hash) = request.locked {
+    if let Some(block_hash) = request.locked_block_hash {
         return NetworkEvent::LockedWanted {
             block: Hash(block_hash.into_array()),
             reply,
         };
     }
 
-    if let Some(snapshot_request) = request.snapshot {
+    if let Some(snapshot_request) = request.state_part_request {
         return NetworkEvent::SnapshotWanted {
             from,
             request: snapshot_request.into_vec().into(),
@@ -415,16 +417,16 @@ fn sync_request_event(
         };
     }
 
-    if let Some(pool_request) = request.pool {
+    if let Some(pool_request) = request.txpool_page_request {
         return NetworkEvent::PoolWanted {
             request: pool_request.into_vec().into(),
             reply,
         };
     }
 
-    if request.receipts {
+    if request.wants_receipts {
         return NetworkEvent::ReceiptsWanted {
-            first: request.from,
+            first: request.first_height,
             count: item_count,
             reply,
         };
@@ -432,9 +434,9 @@ fn sync_request_event(
 
     NetworkEvent::BlocksWanted {
         from,
-        first: request.from,
-        count: request.count,
-        unverified: request.unverified,
+        first: request.first_height,
+        count: request.block_count,
+        unverified: request.accepts_unverified_certificates,
         reply,
     }
 }

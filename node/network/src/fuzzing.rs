@@ -151,7 +151,7 @@ pub fn encode_peer_book(key: PublicKey, address: &str) -> Vec<u8> {
     let peer = super::book::BookPeer {
         public_key: key,
         addresses: vec![address.to_owned()],
-        last_connected_s: 1,
+        last_connected_unix_s: 1,
     };
     serde_json::to_vec(&Book::new(vec![peer])).unwrap_or_default()
 }

@@ -172,7 +172,7 @@ impl<B: NetworkBehaviour> NetworkBehaviour for InboundStreamGuard<B> {
     ) {
         match event {
             GuardedHandlerEvent::Inner(event) => {
-                self.inner.on_connection_handler_event(peer, id, event)
+                self.inner.on_connection_handler_event(peer, id, event);
             }
             GuardedHandlerEvent::Reopened => self.peers_with_reopened_stream.push_back(peer),
         }

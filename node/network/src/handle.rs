@@ -69,7 +69,7 @@ pub struct GossipMessageToken {
     pub(crate) source: PeerId,
     /// Whether the message came on a direct topic: its author sent it to every validator, so nobody
     /// relays it.
-    pub(crate) is_direct: bool,
+    pub(crate) is_from_direct_topic: bool,
     /// When the message was read. The service may handle its verdict as much as a second later.
     pub(crate) read_at: Instant,
 }
@@ -215,7 +215,7 @@ pub struct PeerInfo {
     pub is_connected: bool,
     /// Whether the peer's subscription has arrived, so that consensus gossip reaches the peer. This
     /// may become true a moment after `connected` does.
-    pub is_subscribed: bool,
+    pub is_subscribed_to_consensus: bool,
     /// Whether the peer is banned for its faults.
     pub is_banned: bool,
     /// Round-trip time of the last ping.
@@ -272,16 +272,16 @@ pub(crate) enum NetworkCommand {
 /// A handle to the network. It is cheap to clone, and all clones refer to the same network.
 #[derive(Clone, Debug)]
 pub struct Network {
-    pub(crate) key: PublicKey,
+    pub(crate) own_public_key: PublicKey,
     pub(crate) commands: mpsc::Sender<NetworkCommand>,
     /// A separate queue for messages with transactions, so that votes do not wait behind them.
     pub(crate) transaction_commands: mpsc::Sender<NetworkCommand>,
     /// A separate queue for verdicts on gossip messages that cause nothing to be sent. They do not
     /// wake the service, which handles them with its next event or tick.
-    pub(crate) verdict_commands: mpsc::Sender<NetworkCommand>,
+    pub(crate) gossip_verdict_commands: mpsc::Sender<NetworkCommand>,
     pub(crate) peers: watch::Receiver<Arc<Vec<PeerInfo>>>,
-    pub(crate) addresses: watch::Receiver<Vec<String>>,
-    pub(crate) max_consensus_bytes: usize,
+    pub(crate) own_addresses: watch::Receiver<Vec<String>>,
+    pub(crate) max_consensus_message_bytes: usize,
     pub(crate) metrics: NetworkMetrics,
     /// Counts the bytes of the answers to the sync requests of this handle.
     pub(crate) sync_answer_bytes: ByteCounter,
@@ -291,7 +291,7 @@ pub struct Network {
 impl Network {
     /// Returns the node's own key.
     pub fn key(&self) -> PublicKey {
-        self.key
+        self.own_public_key
     }
 
     /// Returns a handle that adds the bytes of sync answers to `counter` while they arrive.
@@ -309,10 +309,10 @@ impl Network {
     /// # Errors
     /// When the message is too long, the network's queue is full, or the network has ended.
     pub fn publish_consensus(&self, bytes: Vec<u8>) -> Result<(), PublishError> {
-        if bytes.len() > self.max_consensus_bytes {
+        if bytes.len() > self.max_consensus_message_bytes {
             return Err(PublishError::TooLarge {
                 found: bytes.len(),
-                max: self.max_consensus_bytes,
+                max: self.max_consensus_message_bytes,
             });
         }
 
@@ -349,7 +349,7 @@ impl Network {
     /// Returns whether a received message came on the direct topic, and is short enough to be kept
     /// for a later relay.
     pub fn is_short_and_direct(&self, token: &GossipMessageToken, bytes: &[u8]) -> bool {
-        token.is_direct && self.is_short_enough_for_direct_topic(bytes)
+        token.is_from_direct_topic && self.is_short_enough_for_direct_topic(bytes)
     }
 
     /// Returns whether relaying the message to every peer would fit in [`MAX_DIRECT_RELAY_BYTES`].
@@ -443,8 +443,8 @@ impl Network {
     /// Returns the queue for the verdict that accepts a message. A message on a direct topic is not
     /// relayed, so its verdict need not wake the service.
     fn queue_for_accepting(&self, token: &GossipMessageToken) -> &mpsc::Sender<NetworkCommand> {
-        if token.is_direct {
-            &self.verdict_commands
+        if token.is_from_direct_topic {
+            &self.gossip_verdict_commands
         } else {
             &self.commands
         }
@@ -454,7 +454,7 @@ impl Network {
     /// when the author may have sent the message to this node only, although the topic claims that
     /// every validator got it.
     pub fn accept_and_relay(&self, token: GossipMessageToken, bytes: &[u8]) {
-        let is_direct = token.is_direct;
+        let is_direct = token.is_from_direct_topic;
         self.accept(token);
         if is_direct {
             let _ = self.offer(
@@ -468,7 +468,7 @@ impl Network {
     /// relayed, and no peer is penalised.
     pub fn ignore(&self, token: GossipMessageToken) {
         let verdict = NetworkCommand::Judge(token, GossipValidation::Ignore);
-        let _ = self.try_enqueue(&self.verdict_commands, verdict, "verdict");
+        let _ = self.try_enqueue(&self.gossip_verdict_commands, verdict, "verdict");
     }
 
     /// Rejects an invalid message: it is not relayed, and the peer that relayed it is penalised.
@@ -506,7 +506,7 @@ impl Network {
         count: u32,
     ) -> Result<Vec<SyncBlock>, RequestError> {
         let request = SyncRequest {
-            unverified: true,
+            accepts_unverified_certificates: true,
             ..SyncRequest::blocks(from, count)
         };
         self.fetch_blocks(peer, request).await
@@ -517,8 +517,11 @@ impl Network {
         peer: PublicKey,
         request: SyncRequest,
     ) -> Result<Vec<SyncBlock>, RequestError> {
-        let count = request.count.min(MAX_SYNC_BLOCKS as u32);
-        let request = SyncRequest { count, ..request };
+        let count = request.block_count.min(MAX_SYNC_BLOCKS as u32);
+        let request = SyncRequest {
+            block_count: count,
+            ..request
+        };
         let (response, _) = self.request_sync(peer, request, MIN_SYNC_SPEED).await?;
 
         let blocks = Vec::<SyncBlock>::try_from(response).map_err(|error| {
@@ -751,7 +754,7 @@ impl Network {
 
     /// Returns the addresses that the node listens on and advertises, with their `/p2p/…` suffix.
     pub fn local_addresses(&self) -> Vec<String> {
-        self.addresses.borrow().clone()
+        self.own_addresses.borrow().clone()
     }
 
     /// Returns how many consensus messages were dropped since the start because the node did not

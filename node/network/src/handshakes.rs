@@ -39,25 +39,26 @@ pub(crate) struct HandshakeLimiter {
     pending_handshakes: BTreeMap<ConnectionId, IpAddr>,
     /// The addresses from which an admitted peer has been connected, each with its last connection.
     /// Connection ids only grow, so the lowest id marks the least recently used address.
-    known_addresses: BTreeMap<IpAddr, ConnectionId>,
+    last_connection_by_admitted_ip: BTreeMap<IpAddr, ConnectionId>,
 }
 
 impl HandshakeLimiter {
     /// Takes over the known addresses of a swarm that is being replaced.
     pub(crate) fn inherit(&mut self, old: &mut Self) {
-        self.known_addresses = std::mem::take(&mut old.known_addresses);
+        self.last_connection_by_admitted_ip =
+            std::mem::take(&mut old.last_connection_by_admitted_ip);
     }
 
     /// Records the address of an admitted peer. If there are too many addresses, evicts the one
     /// whose last connection is the oldest.
     fn remember(&mut self, address: &Multiaddr, connection: ConnectionId) {
         if let Some(ip) = ip_of(address) {
-            self.known_addresses.insert(ip, connection);
+            self.last_connection_by_admitted_ip.insert(ip, connection);
         }
 
-        if self.known_addresses.len() > MAX_ALLOWED_PEERS {
-            let oldest_connection = self.known_addresses.values().min().copied();
-            self.known_addresses
+        if self.last_connection_by_admitted_ip.len() > MAX_ALLOWED_PEERS {
+            let oldest_connection = self.last_connection_by_admitted_ip.values().min().copied();
+            self.last_connection_by_admitted_ip
                 .retain(|_, last_connection| Some(*last_connection) != oldest_connection);
         }
     }
@@ -65,7 +66,7 @@ impl HandshakeLimiter {
     /// Checks that a slot is free for another handshake from the address `from`.
     fn check_free_slot(&self, from: IpAddr) -> Result<(), TooManyHandshakes> {
         let pending_ips = || self.pending_handshakes.values();
-        let is_stranger = |ip: &IpAddr| !self.known_addresses.contains_key(ip);
+        let is_stranger = |ip: &IpAddr| !self.last_connection_by_admitted_ip.contains_key(ip);
 
         if pending_ips().filter(|ip| **ip == from).count() >= MAX_PENDING_PER_ADDRESS {
             return Err(TooManyHandshakes(from));
@@ -179,7 +180,10 @@ mod tests {
         }
         old.remember(&address(1), ConnectionId::new_unchecked(MAX_ALLOWED_PEERS));
         places.inherit(&mut old);
-        assert_eq!(places.known_addresses.len(), MAX_ALLOWED_PEERS);
+        assert_eq!(
+            places.last_connection_by_admitted_ip.len(),
+            MAX_ALLOWED_PEERS
+        );
         let mut id = 0;
         let mut open = |places: &mut HandshakeLimiter, from: u8| {
             id += 1;

@@ -71,7 +71,7 @@ struct Peer {
     /// calls for a new exchange.
     has_promised_to_push: bool,
     /// Whether the peer's subscription to consensus gossip has arrived.
-    is_subscribed: bool,
+    is_subscribed_to_consensus: bool,
     /// Whether the node was notified that the peer is connected.
     is_reported_connected: bool,
     is_dialling: bool,
@@ -80,10 +80,10 @@ struct Peer {
     is_redialled_since_close: bool,
     dial_backoff: Duration,
     /// Connections in a row that ended before the peer sent its status.
-    consecutive_refusals: u32,
+    consecutive_closes_before_status: u32,
     dial_due_at: Instant,
     /// Whether the peer may be gone for good. See [`MAX_OPTIONAL_PEER_DIALS`].
-    is_optional: bool,
+    may_be_gone_for_good: bool,
     consecutive_failed_dials: u32,
     score: PeerPenaltyScore,
     consensus_limits: TrafficLimits,
@@ -123,15 +123,15 @@ impl Peer {
             is_status_request_open: false,
             last_sent_status: None,
             has_promised_to_push: false,
-            is_subscribed: false,
+            is_subscribed_to_consensus: false,
             is_reported_connected: false,
             is_dialling: false,
             closed_by_peer_at: None,
             is_redialled_since_close: false,
             dial_backoff: Duration::ZERO,
-            consecutive_refusals: 0,
+            consecutive_closes_before_status: 0,
             dial_due_at: now,
-            is_optional: false,
+            may_be_gone_for_good: false,
             consecutive_failed_dials: 0,
             score: PeerPenaltyScore::default(),
             consensus_limits: TrafficLimits {
@@ -203,7 +203,7 @@ impl Peer {
     /// Returns whether the peer is to be dialled, provided that no dial is in progress.
     fn is_dial_due(&self, now: Instant) -> bool {
         let is_given_up =
-            self.is_optional && self.consecutive_failed_dials >= MAX_OPTIONAL_PEER_DIALS;
+            self.may_be_gone_for_good && self.consecutive_failed_dials >= MAX_OPTIONAL_PEER_DIALS;
 
         self.is_allowed
             && self.connections.is_empty()
@@ -237,10 +237,10 @@ pub(crate) struct Peers {
     /// `None` until the validators are set. Until then, every allowed peer counts as a validator.
     validators: Option<BTreeSet<PublicKey>>,
     /// The state of the random number generator for the jitter of dials.
-    jitter_state: u64,
-    is_book_dirty: bool,
+    dial_jitter_rng_state: u64,
+    is_peer_book_dirty: bool,
     /// Whether a [`PeerInfo`] may have changed since the last call of [`Self::take_infos`].
-    has_info_changed: bool,
+    has_peer_info_changed: bool,
 }
 
 impl Peers {
@@ -251,9 +251,9 @@ impl Peers {
             own_key,
             by_key: BTreeMap::new(),
             validators: None,
-            jitter_state: seed,
-            is_book_dirty: false,
-            has_info_changed: true,
+            dial_jitter_rng_state: seed,
+            is_peer_book_dirty: false,
+            has_peer_info_changed: true,
         };
 
         for entry in book.into_peers() {
@@ -262,7 +262,7 @@ impl Peers {
                     .by_key
                     .entry(entry.public_key)
                     .or_insert_with(|| Peer::new(now));
-                peer.last_status_unix_s = entry.last_connected_s;
+                peer.last_status_unix_s = entry.last_connected_unix_s;
                 peer.learned_addresses = parse_addresses(&entry.public_key, &entry.addresses);
             }
         }
@@ -304,9 +304,9 @@ impl Peers {
                 // The peer or its addresses are new, so dial without waiting for the back-off.
                 peer.dial_due_at = now;
                 peer.dial_backoff = Duration::ZERO;
-                peer.consecutive_refusals = 0;
+                peer.consecutive_closes_before_status = 0;
                 peer.consecutive_failed_dials = 0;
-                self.is_book_dirty = true;
+                self.is_peer_book_dirty = true;
             }
             peer.configured_addresses = configured_addresses;
             if !peer.is_allowed {
@@ -322,14 +322,14 @@ impl Peers {
             peer.is_allowed || !peer.connections.is_empty() || (has_room && was_ever_connected)
         });
 
-        self.has_info_changed = true;
+        self.has_peer_info_changed = true;
         (added, removed)
     }
 
     /// Replaces the peers that are dialled only [`MAX_OPTIONAL_PEER_DIALS`] times in a row.
     pub(crate) fn set_optional(&mut self, keys: &BTreeSet<PublicKey>) {
         for (key, peer) in &mut self.by_key {
-            peer.is_optional = keys.contains(key);
+            peer.may_be_gone_for_good = keys.contains(key);
         }
     }
 
@@ -369,8 +369,8 @@ impl Peers {
                 .collect();
             if !addresses.is_empty() && peer.learned_addresses != addresses {
                 peer.learned_addresses = addresses;
-                self.is_book_dirty = true;
-                self.has_info_changed = true;
+                self.is_peer_book_dirty = true;
+                self.has_peer_info_changed = true;
             }
         }
     }
@@ -426,7 +426,7 @@ impl Peers {
             if !peer.is_redialled_since_close {
                 // The first redial makes the time of the close visible in `PeerInfo`.
                 peer.is_redialled_since_close = true;
-                self.has_info_changed = true;
+                self.has_peer_info_changed = true;
             }
             dials.push((key, addresses));
         }
@@ -469,7 +469,7 @@ impl Peers {
         if let Some(address) = address.and_then(|address| strip_peer_id(key, address)) {
             peer.last_working_address = Some(address);
         }
-        self.has_info_changed = true;
+        self.has_peer_info_changed = true;
     }
 
     /// Records that a connection was closed.
@@ -487,8 +487,8 @@ impl Peers {
         if peer.connections.is_empty() {
             // A peer that sent no status has most likely not admitted this node yet. Keep the
             // back-off from growing for a while.
-            if peer.status.is_none() && peer.consecutive_refusals < FLAT_DIALS {
-                peer.consecutive_refusals += 1;
+            if peer.status.is_none() && peer.consecutive_closes_before_status < FLAT_DIALS {
+                peer.consecutive_closes_before_status += 1;
                 peer.dial_backoff = Duration::ZERO;
             }
 
@@ -496,10 +496,10 @@ impl Peers {
             peer.last_sign_of_life_at = None;
             peer.status = None;
             peer.last_sent_status = None;
-            peer.is_subscribed = false;
+            peer.is_subscribed_to_consensus = false;
             peer.back_off(now, jitter);
         }
-        self.has_info_changed = true;
+        self.has_peer_info_changed = true;
     }
 
     /// Records that the other end closed a connection, or that the connection broke.
@@ -578,7 +578,7 @@ impl Peers {
             peer.is_dialling = false;
             peer.is_status_request_open = false;
             peer.dial_backoff = Duration::ZERO;
-            peer.consecutive_refusals = 0;
+            peer.consecutive_closes_before_status = 0;
             peer.dial_due_at = now;
         }
     }
@@ -645,7 +645,7 @@ impl Peers {
         if let Some(peer) = self.by_key.get_mut(key) {
             peer.rtt = Some(rtt);
             peer.last_sign_of_life_at = Some(now);
-            self.has_info_changed = true;
+            self.has_peer_info_changed = true;
         }
     }
 
@@ -720,8 +720,8 @@ impl Peers {
     /// Records that a peer subscribed to consensus gossip or unsubscribed.
     pub(crate) fn set_subscribed(&mut self, key: &PublicKey, is_subscribed: bool) {
         if let Some(peer) = self.by_key.get_mut(key) {
-            peer.is_subscribed = is_subscribed;
-            self.has_info_changed = true;
+            peer.is_subscribed_to_consensus = is_subscribed;
+            self.has_peer_info_changed = true;
         }
     }
 
@@ -793,7 +793,7 @@ impl Peers {
             peer.is_status_request_open = false;
             peer.status_due_at = peer.status_due_at.max(now + STATUS_DELAY);
             // Makes the service reset its timer, because the next check may be due sooner.
-            self.has_info_changed = true;
+            self.has_peer_info_changed = true;
             peer.has_promised_to_push = false;
         }
     }
@@ -814,12 +814,12 @@ impl Peers {
             peer.status = Some((status, now));
             peer.status_due_at = now + STATUS_INTERVAL;
             peer.dial_backoff = Duration::ZERO;
-            peer.consecutive_refusals = 0;
+            peer.consecutive_closes_before_status = 0;
 
             let is_first_contact = peer.last_status_unix_s == 0;
-            self.is_book_dirty |= is_first_contact;
+            self.is_peer_book_dirty |= is_first_contact;
             peer.last_status_unix_s = now_s;
-            self.has_info_changed = true;
+            self.has_peer_info_changed = true;
         }
     }
 
@@ -863,7 +863,7 @@ impl Peers {
             let is_alive = peer.is_alive(now);
             if is_alive != peer.is_reported_connected {
                 peer.is_reported_connected = is_alive;
-                self.has_info_changed = true;
+                self.has_peer_info_changed = true;
                 changes.push(if is_alive {
                     PeerChange::Connected(*key)
                 } else {
@@ -900,13 +900,13 @@ impl Peers {
         let peer = self.by_key.get_mut(key)?;
         let ban = peer.score.charge(now, fault)?;
         peer.dial_due_at = now + ban;
-        self.has_info_changed = true;
+        self.has_peer_info_changed = true;
         Some(ban)
     }
 
     /// Returns the public information about all peers, if it changed since the last call.
     pub(crate) fn take_infos(&mut self, now: Instant) -> Option<Vec<PeerInfo>> {
-        if !std::mem::take(&mut self.has_info_changed) {
+        if !std::mem::take(&mut self.has_peer_info_changed) {
             return None;
         }
 
@@ -918,7 +918,7 @@ impl Peers {
             key: *key,
             addresses: peer.addresses().iter().map(Multiaddr::to_string).collect(),
             is_connected: peer.is_reported_connected,
-            is_subscribed: peer.is_subscribed,
+            is_subscribed_to_consensus: peer.is_subscribed_to_consensus,
             is_banned: peer.score.is_banned(now),
             rtt: peer.rtt,
             last_alive_at: peer.last_sign_of_life_at,
@@ -933,7 +933,7 @@ impl Peers {
 
     /// Returns the book, if it changed since the last call.
     pub(crate) fn take_book(&mut self) -> Option<Book> {
-        if !std::mem::take(&mut self.is_book_dirty) {
+        if !std::mem::take(&mut self.is_peer_book_dirty) {
             return None;
         }
         Some(self.book())
@@ -949,7 +949,7 @@ impl Peers {
                 .take(MAX_ADDRESSES_PER_PEER)
                 .map(Multiaddr::to_string)
                 .collect(),
-            last_connected_s: peer.last_status_unix_s,
+            last_connected_unix_s: peer.last_status_unix_s,
         };
         let allowed_peers = self.by_key.iter().filter(|(_, peer)| peer.is_allowed);
         Book::new(allowed_peers.map(entry).collect())
@@ -957,8 +957,10 @@ impl Peers {
 
     /// Returns the next pseudo-random number (SplitMix64).
     fn next_jitter(&mut self) -> u64 {
-        self.jitter_state = self.jitter_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.jitter_state;
+        self.dial_jitter_rng_state = self
+            .dial_jitter_rng_state
+            .wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut z = self.dial_jitter_rng_state;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         z ^ (z >> 31)

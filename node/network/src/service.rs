@@ -54,7 +54,7 @@ pub(crate) struct NetworkServiceParts {
     pub(crate) listen_address: Multiaddr,
     pub(crate) topics: GossipTopics,
     pub(crate) chain: ChainRef,
-    pub(crate) max_consensus_bytes: usize,
+    pub(crate) max_consensus_message_bytes: usize,
     pub(crate) advertised_addresses: Vec<Multiaddr>,
     pub(crate) commands: mpsc::Receiver<NetworkCommand>,
     pub(crate) command_sender: mpsc::WeakSender<NetworkCommand>,
@@ -62,12 +62,12 @@ pub(crate) struct NetworkServiceParts {
     pub(crate) transaction_commands: mpsc::Receiver<NetworkCommand>,
     /// Validation results for gossip messages that cause nothing to be sent. The queue is drained
     /// but never awaited, because each result would otherwise wake this thread.
-    pub(crate) verdict_commands: mpsc::Receiver<NetworkCommand>,
+    pub(crate) gossip_verdict_commands: mpsc::Receiver<NetworkCommand>,
     pub(crate) events: EventSender,
     pub(crate) peers: Peers,
     pub(crate) peers_sender: watch::Sender<Arc<Vec<PeerInfo>>>,
     pub(crate) addresses_sender: watch::Sender<Vec<String>>,
-    pub(crate) book_path: Option<PathBuf>,
+    pub(crate) peer_book_path: Option<PathBuf>,
     pub(crate) status_source: StatusSource,
     pub(crate) metrics: NetworkMetrics,
     pub(crate) libp2p_metrics: libp2p::metrics::Metrics,
@@ -149,7 +149,7 @@ impl NetworkService {
             }
         }
 
-        if let Some(path) = &self.parts.book_path
+        if let Some(path) = &self.parts.peer_book_path
             && let Err(error) = self.parts.peers.book().write(path)
         {
             tracing::warn!(path = %path.display(), %error, "the peer book was not written");
@@ -157,7 +157,7 @@ impl NetworkService {
     }
 
     fn take_verdicts(&mut self) {
-        while let Ok(verdict) = self.parts.verdict_commands.try_recv() {
+        while let Ok(verdict) = self.parts.gossip_verdict_commands.try_recv() {
             self.on_command(verdict);
         }
     }
@@ -172,7 +172,7 @@ impl NetworkService {
             NetworkCommand::PublishHeartbeat(bytes) => self.publish_heartbeat(bytes),
             NetworkCommand::PublishTransactions(bytes) => self.publish_transactions(bytes),
             NetworkCommand::PublishRecord(bytes) => {
-                let topic = self.parts.topics.records.hash();
+                let topic = self.parts.topics.epoch_records.hash();
                 self.publish(topic, bytes, "records");
             }
             NetworkCommand::SendTransactions(to, batch) => self.send_transactions(to, batch),
@@ -240,7 +240,7 @@ impl NetworkService {
 
         // Gossip announces only accepted messages to other peers. A direct heartbeat needs no
         // announcement if its sender switches to the relayed topic when a connection is in doubt.
-        let verdict = if token.is_direct && self.parts.peers.relays_in_doubt(&from) {
+        let verdict = if token.is_from_direct_topic && self.parts.peers.relays_in_doubt(&from) {
             GossipValidation::Ignore
         } else {
             GossipValidation::Accept
@@ -352,7 +352,7 @@ impl NetworkService {
     /// [`BOOK_INTERVAL`].
     fn write_book_if_due(&mut self, now: Instant) {
         if now - self.book_written_at >= BOOK_INTERVAL
-            && let Some(path) = &self.parts.book_path
+            && let Some(path) = &self.parts.peer_book_path
             && let Some(book) = self.parts.peers.take_book()
         {
             self.book_written_at = now;
@@ -598,18 +598,21 @@ impl NetworkService {
         let token = GossipMessageToken {
             id,
             source,
-            is_direct: topics.direct().iter().any(|t| t.hash() == message.topic),
+            is_from_direct_topic: topics.direct().iter().any(|t| t.hash() == message.topic),
             read_at: now,
         };
         let is_consensus = [&topics.consensus, &topics.consensus_direct]
             .iter()
             .any(|topic| topic.hash() == message.topic);
-        let is_record = message.topic == topics.records.hash();
+        let is_record = message.topic == topics.epoch_records.hash();
 
         // Check the length and the rate before anything is decoded.
         let length = message.data.len();
         let (max_bytes, traffic) = if is_consensus {
-            (self.parts.max_consensus_bytes, TrafficKind::Consensus)
+            (
+                self.parts.max_consensus_message_bytes,
+                TrafficKind::Consensus,
+            )
         } else if is_record {
             (MAX_RECORD_MESSAGE_BYTES, TrafficKind::Records)
         } else {

@@ -50,14 +50,14 @@ impl Node {
         let status: StatusSource = Arc::new(move |_| PeerStatus {
             chain,
             height: Height(*shown.lock()),
-            oldest_height: Height(1),
+            oldest_held_height: Height(1),
             head_hash: Hash([2; 32]),
             epoch: Epoch(0),
             sealed_epoch: None,
-            is_unfit: false,
-            version: "axolotl/test".to_owned(),
+            is_unfit_to_vote: false,
+            software_version: "axolotl/test".to_owned(),
             receiver_highest_vote: Some(Bytes::from_static(b"vote")),
-            receiver_seal: None,
+            receiver_sealed_note: None,
         });
         let mut metrics = Registry::default();
         let config = NetworkConfig {
@@ -141,8 +141,9 @@ impl Node {
     /// These are connected, and gossip reaches them.
     pub(super) async fn expect_connected(&self, keys: &[PublicKey]) {
         let is_reached = |key: &PublicKey, peers: &[PeerInfo]| {
-            let reached =
-                |peer: &PeerInfo| peer.key == *key && peer.is_connected && peer.is_subscribed;
+            let reached = |peer: &PeerInfo| {
+                peer.key == *key && peer.is_connected && peer.is_subscribed_to_consensus
+            };
             peers.iter().any(reached)
         };
         self.until("connections", |peers| {
@@ -160,7 +161,7 @@ impl Node {
 
     /// It listens on the same addresses as before.
     pub(super) async fn until_listening(&self, addresses: &[String]) {
-        let mut now = self.network.addresses.clone();
+        let mut now = self.network.own_addresses.clone();
         let wait = now.wait_for(|now| addresses.iter().all(|address| now.contains(address)));
         let done = timeout(DEADLINE, wait).await.is_ok();
         assert!(

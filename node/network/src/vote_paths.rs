@@ -77,7 +77,7 @@ pub struct VoteObservations {
     pub last_own_vote: Option<(VotePosition, Instant)>,
     /// When the last vote of any validator arrived or was signed. `None` once there is a vote for
     /// an undecided height.
-    pub quiet_since: Option<Instant>,
+    pub all_validators_idle_since: Option<Instant>,
     /// The number of validators that make a quorum.
     pub quorum_size: usize,
     /// The other validators of the epoch in force.
@@ -100,9 +100,9 @@ pub enum RepairStep {
 struct VotePath {
     connected_since: Option<Instant>,
     /// A vote of this node that the validator's status should show, and when it was signed.
-    unconfirmed_vote: Option<(VotePosition, Instant)>,
+    unconfirmed_own_vote: Option<(VotePosition, Instant)>,
     /// When a missing vote of the validator was last excused, because the chain was idle.
-    last_excused_at: Option<Instant>,
+    missing_vote_excused_at: Option<Instant>,
     /// Time since which the path has been in trouble or not connected, across reconnections.
     unhealthy_since: Option<Instant>,
     has_announced_subscriptions: bool,
@@ -113,10 +113,10 @@ struct VotePath {
 #[derive(Debug)]
 pub struct VotePaths {
     paths: BTreeMap<PublicKey, VotePath>,
-    restart_jitter: Duration,
-    last_restart_at: Option<Instant>,
+    network_restart_jitter: Duration,
+    last_network_restart_at: Option<Instant>,
     /// Restarts since the healthy paths last made a quorum.
-    consecutive_restarts: u32,
+    consecutive_network_restarts: u32,
 }
 
 impl VotePaths {
@@ -126,9 +126,9 @@ impl VotePaths {
         let jitter_ms = seed % (RESTART_JITTER.as_millis() as u64 + 1);
         Self {
             paths: BTreeMap::new(),
-            restart_jitter: Duration::from_millis(jitter_ms),
-            last_restart_at: None,
-            consecutive_restarts: 0,
+            network_restart_jitter: Duration::from_millis(jitter_ms),
+            last_network_restart_at: None,
+            consecutive_network_restarts: 0,
         }
     }
 
@@ -173,7 +173,7 @@ impl VotePaths {
         // This node counts towards the quorum, too.
         let has_quorum = healthy_paths + 1 >= view.quorum_size;
         if has_quorum {
-            self.consecutive_restarts = 0;
+            self.consecutive_network_restarts = 0;
             return steps;
         }
 
@@ -189,10 +189,10 @@ impl VotePaths {
         // If some validators are merely disconnected while the others work, a restart cannot help.
         let may_be_own_fault = is_any_in_trouble || !is_any_connected;
         let is_voting = view.last_own_vote.is_some();
-        let has_waited_enough = time_without_quorum >= RESTART_AFTER + self.restart_jitter;
+        let has_waited_enough = time_without_quorum >= RESTART_AFTER + self.network_restart_jitter;
         if may_be_own_fault && is_voting && has_waited_enough && self.may_restart(now) {
-            self.last_restart_at = Some(now);
-            self.consecutive_restarts = self.consecutive_restarts.saturating_add(1);
+            self.last_network_restart_at = Some(now);
+            self.consecutive_network_restarts = self.consecutive_network_restarts.saturating_add(1);
             return vec![RepairStep::Restart];
         }
         steps
@@ -201,10 +201,11 @@ impl VotePaths {
     /// Returns whether the back-off after the last restart has passed.
     fn may_restart(&self, now: Instant) -> bool {
         let interval = RESTART_INTERVAL
-            .saturating_mul(1 << self.consecutive_restarts.saturating_sub(1).min(10))
+            .saturating_mul(1 << self.consecutive_network_restarts.saturating_sub(1).min(10))
             .min(RESTART_INTERVAL_MAX);
-        self.last_restart_at
-            .is_none_or(|at| now.saturating_duration_since(at) >= interval + self.restart_jitter)
+        self.last_network_restart_at.is_none_or(|at| {
+            now.saturating_duration_since(at) >= interval + self.network_restart_jitter
+        })
     }
 
     /// Returns whether only a newer status can show that a vote did not arrive. The caller must
@@ -218,7 +219,7 @@ impl VotePaths {
                 let vote = self
                     .paths
                     .get(&seen.key)
-                    .and_then(|path| path.unconfirmed_vote);
+                    .and_then(|path| path.unconfirmed_own_vote);
                 let (Some((_, signed_at)), Some((status_at, _))) =
                     (vote, seen.highest_own_vote_received)
                 else {
@@ -247,7 +248,7 @@ impl VotePath {
         let connected_since = *self.connected_since.get_or_insert(now);
 
         let outbound = self.own_vote_missing_since(seen, view.last_own_vote);
-        let inbound = self.peer_votes_missing_since(now, seen, view.quiet_since);
+        let inbound = self.peer_votes_missing_since(now, seen, view.all_validators_idle_since);
         let since = [outbound, inbound].into_iter().flatten().min()?;
 
         // Trouble from before the current connection does not count against it.
@@ -268,12 +269,12 @@ impl VotePath {
         let is_excused = idle_since
             .is_some_and(|at| at.saturating_duration_since(missing_since) < ANNOUNCE_AFTER);
         if is_excused {
-            self.last_excused_at = Some(now);
+            self.missing_vote_excused_at = Some(now);
             return None;
         }
 
         Some(
-            self.last_excused_at
+            self.missing_vote_excused_at
                 .map_or(missing_since, |at| at.max(missing_since)),
         )
     }
@@ -288,21 +289,22 @@ impl VotePath {
         let (Some(last_vote), Some((status_at, highest_received))) =
             (last_vote, seen.highest_own_vote_received)
         else {
-            self.unconfirmed_vote = None;
+            self.unconfirmed_own_vote = None;
             return None;
         };
 
         // Wait for one vote until the status shows it, and only then move on to the latest vote.
         let is_confirmed = self
-            .unconfirmed_vote
+            .unconfirmed_own_vote
             .is_none_or(|(position, _)| highest_received >= Some(position));
         if is_confirmed {
             let (last_position, _) = last_vote;
-            self.unconfirmed_vote = (highest_received < Some(last_position)).then_some(last_vote);
+            self.unconfirmed_own_vote =
+                (highest_received < Some(last_position)).then_some(last_vote);
         }
 
         // A status from shortly after the vote proves nothing: the vote may have been on its way.
-        let (_, signed_at) = self.unconfirmed_vote?;
+        let (_, signed_at) = self.unconfirmed_own_vote?;
         let is_vote_lost = status_at.saturating_duration_since(signed_at) >= ANNOUNCE_AFTER;
         is_vote_lost.then_some(signed_at)
     }

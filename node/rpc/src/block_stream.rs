@@ -31,9 +31,10 @@ const STREAM_TTL: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Deserialize)]
 pub(super) struct BlocksQuery {
-    from: u64,
-    #[serde(default)]
-    receipts: bool,
+    #[serde(rename = "from")]
+    first_height: u64,
+    #[serde(rename = "receipts", default)]
+    wants_receipts: bool,
 }
 
 /// Starts a stream of blocks in response to `GET /blocks`.
@@ -44,14 +45,14 @@ pub(super) async fn stream(
     headers: HeaderMap,
 ) -> Response {
     let connection = connection.map(|Extension(connection)| connection);
-    let export = move |chain: &Chain,
-                       ticket: &SnapshotReadTicket,
-                       outlet: &ExportResponseWriter| {
-        let feed = BlockFeed::new(chain.clone(), Height(query.from)).with_results(query.receipts);
-        send_frames(feed, DutyCycle::new(ticket.max_cpu_percent), outlet)
-    };
+    let export =
+        move |chain: &Chain, ticket: &SnapshotReadTicket, outlet: &ExportResponseWriter| {
+            let feed = BlockFeed::new(chain.clone(), Height(query.first_height))
+                .with_results(query.wants_receipts);
+            send_frames(feed, DutyCycle::new(ticket.max_cpu_percent), outlet)
+        };
 
-    let permits = &rpc.exports.block_stream_permits;
+    let permits = &rpc.export_admission.block_stream_permits;
     start(&rpc, connection.as_ref(), &headers, permits, export).into_response()
 }
 

@@ -73,7 +73,8 @@ pub(super) fn look_up_transactions(
 #[derive(Default, Deserialize)]
 struct Page {
     /// The page holds only transactions that are older than this one.
-    before: Option<HashParam>,
+    #[serde(rename = "before")]
+    before_transaction: Option<HashParam>,
     limit: Option<FeeHistoryBlockCount>,
 }
 
@@ -92,7 +93,7 @@ impl TransactionsByAddressRequest {
         let page: Page = params.optional_object(1)?.unwrap_or_default();
         Ok(Self {
             address,
-            before_transaction: page.before.map(|HashParam(hash)| hash),
+            before_transaction: page.before_transaction.map(|HashParam(hash)| hash),
             limit: page_size(page.limit, 1)?,
         })
     }
@@ -123,7 +124,7 @@ impl TransactionsByAddressRequest {
         answer.push(b",\"transactions\":[")?;
 
         let mut is_first = true;
-        for (Height(height), index) in found.heights_and_indexes {
+        for (Height(height), index) in found.heights_and_transaction_indexes {
             rpc.call_deadline.check()?;
             let Some(tx) = mined_at(rpc, height, index)? else {
                 continue;

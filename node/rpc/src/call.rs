@@ -26,7 +26,7 @@ pub(super) struct Caller {
     /// The ID of the HTTP request, or of the request that opened the WebSocket.
     pub(super) request_id: Option<RequestId>,
     /// The rights of the caller's token.
-    pub(super) grant: AccessGrant,
+    pub(super) access_grant: AccessGrant,
     /// Whether the request asks for short answers.
     pub(super) wants_short_answers: bool,
     /// Whether the [front](crate::front) makes the call. If so, the front has already checked the
@@ -44,7 +44,7 @@ pub(super) struct RpcCall {
     pub(super) call_deadline: CallDeadline,
     /// The bytes of the response that earlier calls of the same batch have used. They count against
     /// this call's size limit, because a filter must not advance beyond what is sent.
-    pub(super) batch_bytes_used: usize,
+    pub(super) batch_response_bytes_used: usize,
     /// Whether the call is on a blocking thread already, and so runs its work at once.
     is_on_blocking_thread: bool,
 }
@@ -78,7 +78,7 @@ impl RpcCall {
             rpc: Arc::clone(rpc),
             caller,
             call_deadline,
-            batch_bytes_used: 0,
+            batch_response_bytes_used: 0,
             is_on_blocking_thread: false,
         }
     }
@@ -111,7 +111,7 @@ impl RpcCall {
         let max_bytes = self
             .limits()
             .max_response_bytes
-            .saturating_sub(self.batch_bytes_used);
+            .saturating_sub(self.batch_response_bytes_used);
         AnswerBuffer::result(&self.answer_budget, max_bytes, self.call_deadline.clone())
     }
 
@@ -138,7 +138,7 @@ impl RpcCall {
         T: Send + 'static,
         F: FnOnce(&Self) -> Result<T, RpcError> + Send + 'static,
     {
-        self.run(&self.read_permits, work).await
+        self.run(&self.block_read_permits, work).await
     }
 
     /// Runs a call of the EVM or a log search on a blocking thread.

@@ -122,7 +122,7 @@ fn redeem(rpc: &RpcServerState, headers: &HeaderMap) -> Result<SnapshotReadTicke
     let is_valid = |ticket: &SnapshotReadTicket| {
         ticket.genesis_hash == rpc.chain().spec().chain.genesis_hash
             && node
-                .authority(ticket.appointment.as_deref())
+                .authority(ticket.authority_appointment.as_deref())
                 .is_some_and(|key| key.verify(&ticket.sign_bytes(), &ticket.signature))
             && ticket.readable_node_key == node.status().public_key
     };
@@ -130,8 +130,8 @@ fn redeem(rpc: &RpcServerState, headers: &HeaderMap) -> Result<SnapshotReadTicke
 
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now_ms = now.unwrap_or_default().as_millis() as u64;
-    let is_fresh = ticket.issued_ms.abs_diff(now_ms) <= MAX_CLOCK_SKEW_MS
-        && rpc.exports.use_ticket(ticket.issued_ms);
+    let is_fresh = ticket.issued_at_unix_ms.abs_diff(now_ms) <= MAX_CLOCK_SKEW_MS
+        && rpc.export_admission.use_ticket(ticket.issued_at_unix_ms);
     is_fresh.then_some(ticket).ok_or(ExportRefusal::StaleTicket)
 }
 
@@ -152,7 +152,10 @@ pub(super) fn start(
     let ticket = redeem(rpc, headers).inspect_err(|refusal| {
         let (_, reason) = refusal.status_and_code();
         let requester = Requester::from_address(connection.map(Connection::address));
-        rpc.context.access.refusals.record(reason, requester);
+        rpc.context
+            .access
+            .refusal_recorder
+            .record(reason, requester);
     })?;
 
     let chain = rpc.chain().clone();

@@ -55,7 +55,7 @@ pub(super) struct FollowerServingState {
     bulk_permits: Arc<FairSemaphore>,
     /// The restart and forced records, and the number of the newest recovery when they were read.
     /// They are cached because reading them costs more with each recovery.
-    cached_timeline: Mutex<(Epoch, Arc<[SignedRecord]>)>,
+    cached_timeline_records: Mutex<(Epoch, Arc<[SignedRecord]>)>,
 }
 
 impl FollowerServingState {
@@ -64,7 +64,7 @@ impl FollowerServingState {
         Self {
             head_wait_permits: Semaphore::new(max_waiting),
             bulk_permits: FairSemaphore::new(MAX_BULK_REQUESTS),
-            cached_timeline: Mutex::default(),
+            cached_timeline_records: Mutex::default(),
         }
     }
 }
@@ -94,7 +94,11 @@ pub(super) async fn answer(rpc: &RpcCall, params: &Params<'_>) -> Answer {
         return rpc.read(move |rpc| reply(rpc, request)).await;
     }
 
-    let permit = rpc.followers.bulk_permits.acquire(rpc.caller.client).await;
+    let permit = rpc
+        .follower_serving
+        .bulk_permits
+        .acquire(rpc.caller.client)
+        .await;
     let started_at = Instant::now();
     let answer = rpc.read(move |rpc| reply(rpc, request)).await;
 
@@ -114,12 +118,13 @@ pub(super) async fn answer(rpc: &RpcCall, params: &Params<'_>) -> Answer {
 /// Waits until this node's head is beyond the follower's, for at most [`HEAD_TIMEOUT`].
 async fn await_head(rpc: &RpcCall, height: Height, epoch: Epoch) {
     // If too many followers are waiting already, answer at once: this follower then polls.
-    let Ok(_permit) = rpc.followers.head_wait_permits.try_acquire() else {
+    let Ok(_permit) = rpc.follower_serving.head_wait_permits.try_acquire() else {
         return;
     };
 
     let mut heads = rpc.chain().subscribe();
-    let is_newer = |head: &Arc<Head>| head.height() > height || head.validators.epoch() > epoch;
+    let is_newer =
+        |head: &Arc<Head>| head.height() > height || head.next_block_validators.epoch() > epoch;
     let time_left = rpc.call_deadline.remaining();
     let max_wait = HEAD_TIMEOUT.min(time_left.saturating_sub(TIME_RESERVED_FOR_ANSWER));
     let newer_head = async { heads.wait_for(is_newer).await.is_ok() };
@@ -177,7 +182,7 @@ fn announcement(
     let own_records = timeline(rpc).map_err(RpcError::internal)?;
     let abandoning_record = rpc.context.node.abandoning_record();
     let concerns_follower = |signed: &&SignedRecord| {
-        signed.record.number > epoch && signed.record.base_height <= height
+        signed.record.number > epoch && signed.record.starts_after_height <= height
     };
     let timeline = own_records
         .iter()
@@ -196,7 +201,7 @@ fn announcement(
     Ok(Announcement {
         genesis_hash: chain.spec().chain.genesis_hash,
         head_height: head.height(),
-        epoch: head.validators.epoch(),
+        epoch: head.next_block_validators.epoch(),
         oldest_height: chain.oldest_block(),
         timeline_records: timeline.take(MAX_TIMELINE_RECORDS).cloned().collect(),
         blocks,
@@ -208,7 +213,7 @@ fn timeline(rpc: &RpcCall) -> Result<Arc<[SignedRecord]>, StorageError> {
     let newest = rpc.chain().recovery().newest_record();
     let newest = newest.map_or(Epoch(0), |signed| signed.record.number);
 
-    let mut cached = rpc.followers.cached_timeline.lock();
+    let mut cached = rpc.follower_serving.cached_timeline_records.lock();
     if cached.0 != newest {
         let mut records = rpc.chain().recovery().records_since(Height(0))?;
         records.retain(|signed| {

@@ -96,7 +96,7 @@ struct ForwardedHashes {
 pub(super) struct Forwarder {
     upstream: Arc<dyn Upstream>,
     pending_feed: Arc<PendingFeed>,
-    recently_sent: Mutex<ForwardedHashes>,
+    recently_forwarded_hashes: Mutex<ForwardedHashes>,
 }
 
 impl Forwarder {
@@ -104,17 +104,17 @@ impl Forwarder {
         Self {
             pending_feed: PendingFeed::new(Arc::clone(&upstream), txpool),
             upstream,
-            recently_sent: Mutex::default(),
+            recently_forwarded_hashes: Mutex::default(),
         }
     }
 
     /// Returns whether an upstream recently accepted this transaction from here.
     pub(super) fn has_sent(&self, hash: &B256) -> bool {
-        self.recently_sent.lock().hashes.contains(hash)
+        self.recently_forwarded_hashes.lock().hashes.contains(hash)
     }
 
     fn remember_sent(&self, hash: B256) {
-        let mut sent = self.recently_sent.lock();
+        let mut sent = self.recently_forwarded_hashes.lock();
         if sent.hashes.insert(hash) {
             sent.oldest_first.push_back(hash);
         }

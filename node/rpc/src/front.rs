@@ -62,7 +62,7 @@ impl FrontBackend {
     fn new(rpc: &Arc<RpcServerState>, client: &Caller) -> Self {
         // The front looks things up with methods that its client may not be allowed to call.
         let caller = Caller {
-            grant: AccessGrant::default(),
+            access_grant: AccessGrant::default(),
             is_from_front: true,
             ..client.clone()
         };
@@ -107,7 +107,7 @@ pub(super) fn offer(
         body,
         headers,
         client: caller.client,
-        grant: &caller.grant,
+        grant: &caller.access_grant,
         backend: FrontBackend::new(rpc, caller),
     })
 }

@@ -32,7 +32,7 @@ struct JobQueue<J, R> {
     /// For each caller, the channel for its results and one permit for each of its jobs.
     callers: Vec<(oneshot::Sender<Vec<R>>, Vec<FairPermit>)>,
     /// How many more threads may be started. While a job waits, at least one thread runs.
-    spare_threads: usize,
+    startable_thread_count: usize,
 }
 
 impl<J: Send + 'static, R: Send + 'static> JobBatcher<J, R> {
@@ -44,7 +44,7 @@ impl<J: Send + 'static, R: Send + 'static> JobBatcher<J, R> {
             queue: Mutex::new(JobQueue {
                 jobs: Vec::new(),
                 callers: Vec::new(),
-                spare_threads: max_threads.max(1),
+                startable_thread_count: max_threads.max(1),
             }),
         })
     }
@@ -82,8 +82,8 @@ impl<J: Send + 'static, R: Send + 'static> JobBatcher<J, R> {
             queue.jobs.extend(jobs.take(permits.len()));
             queue.callers.push((caller, permits));
 
-            let has_spare_thread = queue.spare_threads > 0;
-            queue.spare_threads -= usize::from(has_spare_thread);
+            let has_spare_thread = queue.startable_thread_count > 0;
+            queue.startable_thread_count -= usize::from(has_spare_thread);
             has_spare_thread
         };
 
@@ -99,7 +99,7 @@ impl<J: Send + 'static, R: Send + 'static> JobBatcher<J, R> {
         loop {
             let mut queue = self.queue.lock();
             if queue.jobs.is_empty() {
-                queue.spare_threads += 1;
+                queue.startable_thread_count += 1;
                 return;
             }
             let jobs = mem::take(&mut queue.jobs);

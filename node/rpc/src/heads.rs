@@ -25,7 +25,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 /// Returns the mark that identifies `head`.
 pub(super) fn mark(rpc: &RpcServerState, head: &Head) -> HeadMark {
     let genesis = rpc.chain().spec().chain.genesis_hash;
-    HeadMark::new(&genesis, head.validators.epoch(), head.height())
+    HeadMark::new(&genesis, head.next_block_validators.epoch(), head.height())
 }
 
 /// Answers a request at the head that it asks for, or a later one. Refuses the request with status

@@ -210,7 +210,7 @@ async fn admit(
     if !is_visit && let Some(refusal) = refuse_unlisted_origin(&rpc, headers) {
         let reason = Unauthorized::OriginNotListed.code();
         access
-            .refusals
+            .refusal_recorder
             .record(reason, Requester::from_address(address));
         return refusal;
     }
@@ -262,7 +262,7 @@ async fn greet(
     let caller = Caller {
         client: client_of(Some(&connection), request.headers()),
         subscriber: None,
-        grant,
+        access_grant: grant,
         request_id: request.extensions().get().cloned(),
         wants_short_answers: false,
         is_from_front: false,
@@ -314,7 +314,7 @@ async fn handle(
         is_from_front: false,
         client,
         subscriber: None,
-        grant,
+        access_grant: grant,
     };
 
     let busy_guard = connection.map(|Extension(connection)| connection.busy());
@@ -514,7 +514,7 @@ async fn perform(
 
     let started_at = Instant::now();
     let is_allowed = rpc.allows(caller, &method);
-    caller.grant.count(is_allowed);
+    caller.access_grant.count(is_allowed);
     if !is_allowed {
         let error = envelope::unknown_method(&method).because("method_not_allowed");
         metrics.called(&method, Some(&error), started_at.elapsed());
@@ -522,7 +522,7 @@ async fn perform(
     }
 
     let mut call = start_call(rpc, caller, deadline);
-    call.batch_bytes_used = batch_bytes;
+    call.batch_response_bytes_used = batch_bytes;
     // If the client disconnects, this future is dropped, and the guard then abandons the call.
     let _abandon_guard = call.call_deadline.abandon_on_drop();
     let result = with_deadline(&call, dispatch::call(&call, &method, &params)).await;
@@ -558,7 +558,7 @@ async fn perform_sends(
     let call = start_call(rpc, caller, deadline);
     let _abandon_guard = call.call_deadline.abandon_on_drop();
     for _ in 0..count {
-        caller.grant.count(true);
+        caller.access_grant.count(true);
     }
 
     let hashes = with_deadline(&call, send::accept_all(&call, raws)).await;

@@ -141,7 +141,7 @@ pub struct RpcLimits {
     pub answer_budget_bytes: usize,
     /// The most EVM calls and log searches that run at once; further ones wait. In addition, half
     /// as many traces may run, and half as many threads admit transactions.
-    pub max_heavy_calls: usize,
+    pub max_concurrent_heavy_calls: usize,
     /// The most block reads and checks of long transactions that run at once; further ones wait.
     pub max_concurrent_reads: usize,
     /// The size limit of the output of one `eth_call`.
@@ -150,16 +150,16 @@ pub struct RpcLimits {
     pub call_gas_cap: u64,
     /// The most blocks in a log search that names neither address nor topic, and in one poll of a
     /// filter.
-    pub max_log_blocks: u64,
+    pub max_unfiltered_log_blocks: u64,
     /// The most logs in an answer that spans several blocks.
-    pub max_logs: usize,
+    pub max_logs_per_answer: usize,
     /// The most WebSocket connections; further ones are refused.
     pub max_websockets: usize,
     /// How many blocks a subscription may be behind the head before its connection is closed, and
     /// how far back a new subscription may start.
     pub max_subscription_lag_blocks: u64,
     /// The time between two pings. A client that sends nothing in that time is disconnected.
-    pub ping_interval: Duration,
+    pub websocket_ping_interval: Duration,
 }
 
 impl Default for RpcLimits {
@@ -184,19 +184,19 @@ impl Default for RpcLimits {
             // txpool, state and what the allocator retains, a node stays far below the 512 MB of a
             // small container.
             answer_budget_bytes: 48 << 20,
-            max_heavy_calls: cores.clamp(2, 8),
+            max_concurrent_heavy_calls: cores.clamp(2, 8),
             max_concurrent_reads: (4 * cores).clamp(8, 32),
             // This makes 4 MiB of JSON. A contract that gathers the results of other calls returns
             // a few hundred kilobytes.
             max_call_output_bytes: 2 << 20,
             call_gas_cap: 50_000_000,
             // Unlimited, because the time limit and the response size already bound a search.
-            max_log_blocks: u64::MAX,
-            max_logs: usize::MAX,
+            max_unfiltered_log_blocks: u64::MAX,
+            max_logs_per_answer: usize::MAX,
             // The last quarter of the connections is left to HTTP.
             max_websockets: max_connections / 4 * 3,
             max_subscription_lag_blocks: MAX_LAG,
-            ping_interval: PING_INTERVAL,
+            websocket_ping_interval: PING_INTERVAL,
         }
     }
 }
@@ -301,7 +301,7 @@ type Answer = Result<AnswerBuffer, RpcError>;
 struct RpcServerState {
     context: RpcContext,
     filters: Filters<broadcast::Receiver<Tx>>,
-    tip_cache: Mutex<SuggestedTipCache>,
+    suggested_tip_cache: Mutex<SuggestedTipCache>,
     connections: Arc<ConnectionTable>,
     /// Permits for EVM calls and log searches.
     heavy_call_permits: Arc<FairSemaphore>,
@@ -309,9 +309,9 @@ struct RpcServerState {
     trace_permits: Arc<FairSemaphore>,
     merged_batch_permits: Arc<FairSemaphore>,
     /// Permits for block reads.
-    read_permits: Arc<FairSemaphore>,
-    admissions: Arc<eth::send::Admissions>,
-    burst_permits: Arc<tokio::sync::Semaphore>,
+    block_read_permits: Arc<FairSemaphore>,
+    transaction_admissions: Arc<eth::send::Admissions>,
+    transaction_burst_permits: Arc<tokio::sync::Semaphore>,
     unpaid_rule_gas: Mutex<eth::account_rules::UnpaidRuleGas>,
     body_budget: BodyBudget,
     params_budget: ParamsBudget,
@@ -320,8 +320,8 @@ struct RpcServerState {
     subscriptions: SubscriptionFactory,
     websocket_server: WebSocketServer,
     websocket_permits: Arc<WebSocketLimiter>,
-    exports: export::ExportAdmission,
-    followers: followers::FollowerServingState,
+    export_admission: export::ExportAdmission,
+    follower_serving: followers::FollowerServingState,
     /// Set on a follower.
     forwarder: Option<forward::Forwarder>,
     /// Set on a follower, before the first request.
@@ -333,7 +333,7 @@ struct RpcServerState {
 impl RpcServerState {
     fn new(context: RpcContext, closing: CancellationToken) -> Arc<Self> {
         let limits = &context.limits;
-        let max_heavy_calls = limits.max_heavy_calls;
+        let max_heavy_calls = limits.max_concurrent_heavy_calls;
         let max_reads = limits.max_concurrent_reads;
 
         let body_budget = BodyBudget::new(limits.body_budget_bytes, 0);
@@ -346,30 +346,30 @@ impl RpcServerState {
             SubscriptionFactory::new(Arc::clone(&answers), limits.max_subscription_lag_blocks);
         let websocket_server = WebSocketServer::new(SocketConfig {
             server_name: "node",
-            body_budget: body_budget.clone(),
-            max_body_bytes: limits.max_body_bytes,
-            body_timeout: limits.body_timeout,
+            incoming_message_budget: body_budget.clone(),
+            max_incoming_message_bytes: limits.max_body_bytes,
+            incoming_message_timeout: limits.body_timeout,
             notification_budget: Arc::clone(&answers),
             max_lag_blocks: limits.max_subscription_lag_blocks,
-            ping_interval: limits.ping_interval,
+            ping_interval: limits.websocket_ping_interval,
             shutdown: closing.clone(),
         });
 
         let forwarder = |upstream| forward::Forwarder::new(upstream, context.txpool.clone());
         Arc::new(Self {
-            followers: followers::FollowerServingState::new(limits),
+            follower_serving: followers::FollowerServingState::new(limits),
             forwarder: context.node.upstream().map(forwarder),
             front: OnceLock::new(),
             context,
             filters: Filters::default(),
-            tip_cache: Mutex::default(),
+            suggested_tip_cache: Mutex::default(),
             connections,
             heavy_call_permits: FairSemaphore::new(max_heavy_calls),
             trace_permits: FairSemaphore::new(max_heavy_calls.div_ceil(2)),
             merged_batch_permits,
-            read_permits: FairSemaphore::new(max_reads),
-            admissions: groups::JobBatcher::new(max_heavy_calls / 2, eth::send::admit),
-            burst_permits: eth::send::burst_permits(),
+            block_read_permits: FairSemaphore::new(max_reads),
+            transaction_admissions: groups::JobBatcher::new(max_heavy_calls / 2, eth::send::admit),
+            transaction_burst_permits: eth::send::burst_permits(),
             unpaid_rule_gas: Mutex::default(),
             body_budget,
             params_budget: ParamsBudget::new(),
@@ -377,14 +377,14 @@ impl RpcServerState {
             subscriptions,
             websocket_server,
             websocket_permits,
-            exports: export::ExportAdmission::new(),
+            export_admission: export::ExportAdmission::new(),
             shutdown: closing,
         })
     }
 
     /// Returns whether a caller may call a method now.
     fn allows(&self, caller: &call::Caller, method: &str) -> bool {
-        caller.is_from_front || self.context.access.allows(&caller.grant, method)
+        caller.is_from_front || self.context.access.allows(&caller.access_grant, method)
     }
 
     fn chain(&self) -> &Chain {

@@ -28,7 +28,7 @@ const FULL_REPLY_BYTES: usize = 14 << 10;
 /// Returns how many batches may run at once. Batches have their own permits, so they never wait
 /// behind a slow call.
 pub(crate) fn max_concurrent_batches(limits: &RpcLimits) -> usize {
-    limits.max_heavy_calls.div_ceil(2)
+    limits.max_concurrent_heavy_calls.div_ceil(2)
 }
 
 /// Returns whether a body has the form and size of a batch that a gateway could have merged.
@@ -71,7 +71,7 @@ fn attempt<'a>(
     let id = call.id?;
     let (method, params) = call.method_and_params.ok()?;
     let context = &batch.context;
-    let grant = &batch.caller.grant;
+    let grant = &batch.caller.access_grant;
     if !is_cheap(&method) || !context.access.allows(grant, &method) {
         return None;
     }

@@ -110,19 +110,20 @@ struct Membership<'a> {
     epoch: Epoch,
     record_hash: Hash,
     quorum_rule: QuorumRule,
-    quorum: usize,
+    #[serde(rename = "quorum")]
+    quorum_size: usize,
     validators: &'a [Member],
 }
 
 /// `axolotl_getMembership`.
 pub(super) fn membership(rpc: &RpcCall) -> Answer {
     let head = rpc.chain().head();
-    let set = &head.validators;
+    let set = &head.next_block_validators;
     rpc.json(&Membership {
         epoch: set.epoch(),
         record_hash: set.record_hash(),
         quorum_rule: set.rule(),
-        quorum: set.quorum(),
+        quorum_size: set.quorum(),
         validators: set.members(),
     })
 }

@@ -22,7 +22,7 @@ const FREE_DECODED_BYTES: u32 = 16 << 10;
 pub(crate) struct ParamsBudget {
     free_bytes: Semaphore,
     /// Lets one call at a time wait for `free_bytes`, each client address in turn.
-    waiting_turn: Arc<FairSemaphore>,
+    turn_to_wait_permit: Arc<FairSemaphore>,
 }
 
 impl ParamsBudget {
@@ -30,7 +30,7 @@ impl ParamsBudget {
     pub(crate) fn new() -> Self {
         Self {
             free_bytes: Semaphore::new(BUDGET_BYTES),
-            waiting_turn: FairSemaphore::new(1),
+            turn_to_wait_permit: FairSemaphore::new(1),
         }
     }
 
@@ -48,7 +48,7 @@ impl ParamsBudget {
             return Ok(None);
         }
 
-        let _turn = self.waiting_turn.acquire(client).await;
+        let _turn = self.turn_to_wait_permit.acquire(client).await;
         let permit = self.free_bytes.acquire_many(bytes).await;
         Ok(Some(permit.expect("the semaphore is never closed")))
     }

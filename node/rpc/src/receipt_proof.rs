@@ -16,8 +16,10 @@ use super::{
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct Options {
     trusted_block: Option<FeeHistoryBlockCount>,
-    after: Option<FeeHistoryBlockCount>,
-    below: Option<FeeHistoryBlockCount>,
+    #[serde(rename = "after")]
+    blocks_known_up_to: Option<FeeHistoryBlockCount>,
+    #[serde(rename = "below")]
+    headers_known_down_to: Option<FeeHistoryBlockCount>,
 }
 
 /// Returns one page of the proof, or `null` until the transaction is final.
@@ -26,8 +28,12 @@ pub(super) fn page(rpc: &RpcCall, hash: &B256, options: Options) -> Answer {
         return rpc.json(&Value::Null);
     };
 
-    let [trusted_block, after, below] = [options.trusted_block, options.after, options.below]
-        .map(|given| given.map(|FeeHistoryBlockCount(height)| Height(height)));
+    let [trusted_block, after, below] = [
+        options.trusted_block,
+        options.blocks_known_up_to,
+        options.headers_known_down_to,
+    ]
+    .map(|given| given.map(|FeeHistoryBlockCount(height)| Height(height)));
     let origin = rpc.origin_height();
     let head = rpc.head_height();
     if let Some(trusted) = trusted_block.filter(|trusted| !(origin..=head).contains(&trusted.0)) {
@@ -37,7 +43,7 @@ pub(super) fn page(rpc: &RpcCall, hash: &B256, options: Options) -> Answer {
     }
 
     let query = ProofQuery {
-        trusted_block,
+        trusted_block_height: trusted_block,
         blocks_known_up_to: after,
         headers_known_down_to: below,
     };

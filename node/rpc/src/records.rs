@@ -24,8 +24,8 @@ struct HistoryEntry {
     change: PastEpochChange,
     /// The preceding record, set only in the first entry of a page. No other call returns the
     /// validators of the genesis.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    predecessor: Option<EpochRecord>,
+    #[serde(rename = "predecessor", skip_serializing_if = "Option::is_none")]
+    preceding_record: Option<EpochRecord>,
 }
 
 /// `axolotl_getEpochRecords`: the next final records after an epoch, oldest first. An empty list
@@ -44,7 +44,7 @@ pub(super) fn history(rpc: &RpcCall, mut after: Epoch) -> Answer {
         after = change.signed_record.record.number;
         bytes += change.signed_record.size();
         page.push(HistoryEntry {
-            predecessor: page.is_empty().then(|| change.predecessor_record.clone()),
+            preceding_record: page.is_empty().then(|| change.predecessor_record.clone()),
             change: describe_change(rpc.chain().spec(), change),
         });
     }
@@ -67,7 +67,7 @@ fn describe_change(spec: &ChainSpec, change: EpochChange) -> PastEpochChange {
     // If a record changes the charter without approvals of its own, list the approvers of its
     // appointment instead.
     let mut approved_by = approvers(chain, offline_keys, &old_set, &signed);
-    if let Some(appointment) = &signed.appointment
+    if let Some(appointment) = &signed.authority_appointment
         && approved_by.is_empty()
         && record.charter() != old_set.charter()
     {
@@ -111,8 +111,8 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
             signed_record: SignedRecord::clone(&signed),
             predecessor_record,
             params_before_record: params,
-            quorum_rule: head.validators.rule(),
-            timing: spec.genesis.axolotl().timing.clone(),
+            quorum_rule: head.next_block_validators.rule(),
+            consensus_timing: spec.genesis.axolotl().timing.clone(),
             offline_keys: spec.authorities.offline_keys.clone(),
         });
     }
@@ -134,10 +134,10 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
 /// A record must normally succeed the record in force. A motion may succeed an earlier epoch, as
 /// long as the governance that it amends is still in force.
 fn predecessor_of(chain: &Chain, record: &EpochRecord) -> Result<Option<EpochRecord>, RpcError> {
-    let in_force = Arc::clone(&chain.head().validators);
+    let in_force = Arc::clone(&chain.head().next_block_validators);
     let is_motion_open = record
         .motion()
-        .is_some_and(|motion| Some(motion.amends) == in_force.governance());
+        .is_some_and(|motion| Some(motion.amended_governance) == in_force.governance());
     if record.predecessor_hash != in_force.record_hash() && !is_motion_open {
         return Ok(None);
     }

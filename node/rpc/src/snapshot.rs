@@ -37,7 +37,7 @@ pub(super) async fn stream(
     headers: HeaderMap,
 ) -> Response {
     let connection = connection.map(|Extension(connection)| connection);
-    let permits = &rpc.exports.snapshot_permits;
+    let permits = &rpc.export_admission.snapshot_permits;
     start(&rpc, connection.as_ref(), &headers, permits, export).into_response()
 }
 

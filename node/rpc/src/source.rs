@@ -51,7 +51,7 @@ impl BlockSource for RpcCall {
         blocks: RangeInclusive<u64>,
     ) -> Result<(AnswerBuffer, u64), RpcError> {
         let (from, to) = blocks.into_inner();
-        let to = to.min(from.saturating_add(self.limits().max_log_blocks - 1));
+        let to = to.min(from.saturating_add(self.limits().max_unfiltered_log_blocks - 1));
         self.heavy(move |rpc| logs::page(rpc, &query, from, to))
             .await
     }

@@ -55,7 +55,7 @@ impl RpcWebSocket {
 
 impl Backend for RpcWebSocket {
     fn grant(&self) -> &AccessGrant {
-        &self.caller.grant
+        &self.caller.access_grant
     }
 
     async fn answer(&self, body: Bytes, subscriber: Subscriber) -> Option<WebSocketAnswer> {

@@ -76,7 +76,7 @@ pub(super) async fn run(mut admission: PeerAdmission) -> anyhow::Result<()> {
     let mut is_registry_task_running = true;
 
     loop {
-        let validators = Arc::clone(&heads.borrow_and_update().validators);
+        let validators = Arc::clone(&heads.borrow_and_update().next_block_validators);
         let staged = admission.chain.recovery().staged();
         let epoch_and_ballot = Some((
             validators.epoch(),

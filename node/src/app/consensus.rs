@@ -38,10 +38,10 @@ pub(super) struct PeerComponents {
     pub(super) engine: Engine,
     pub(super) transaction_gossip: TransactionGossip,
     pub(super) sync: SyncHandle,
-    pub(super) applier: Arc<dyn BlockApplier>,
+    pub(super) block_applier: Arc<dyn BlockApplier>,
     pub(super) chain_data_sources: ChainDataSources,
     pub(super) state_sync_trust: StateSyncTrust,
-    pub(super) meters: NodeInstrumentation,
+    pub(super) instrumentation: NodeInstrumentation,
     engine_exit: oneshot::Receiver<Result<(), EngineError>>,
     /// Stops the engine when dropped. The shutdown request does not stop the engine, which still
     /// has to hand over the leadership.
@@ -72,7 +72,10 @@ impl PeerComponents {
 
         let (key, (network, network_events, network_task)) = if listeners.follower.is_some() {
             ensure!(
-                !chain.head().validators.contains(&data.key().public()),
+                !chain
+                    .head()
+                    .next_block_validators
+                    .contains(&data.key().public()),
                 "FOLLOW is set, but DATA_DIR={} is that of a validator; give the follower its own",
                 config.data_dir.display()
             );
@@ -102,7 +105,7 @@ impl PeerComponents {
             txpool: storage.txpool.clone(),
             consensus_log: recovered.consensus_log,
             network: network.clone(),
-            incarnation: data.incarnation(),
+            data_dir_start_count: data.incarnation(),
             previous_run: recovered.previous_run,
             volume: data.volume_id(),
             peer_status_data,
@@ -171,10 +174,10 @@ impl PeerComponents {
             engine,
             transaction_gossip: transactions,
             sync,
-            applier: synced_chain,
+            block_applier: synced_chain,
             chain_data_sources: sources,
             state_sync_trust: trust,
-            meters,
+            instrumentation: meters,
             engine_exit,
             engine_stop_guard: stop_engine.drop_guard(),
             tasks,

@@ -79,19 +79,19 @@ impl EventDispatcher {
                     .as_ref()
                     .and_then(|bytes| SignedVote::try_from_slice(bytes).ok());
                 let seal = status
-                    .receiver_seal
+                    .receiver_sealed_note
                     .as_ref()
                     .and_then(|bytes| SignedSealNote::try_from_slice(bytes).ok());
                 let answer = AmnesiaCheckAnswer {
                     from: peer,
-                    highest_vote: vote,
+                    highest_vote_of_asker: vote,
                     head_height: status.height,
-                    is_unfit: status.is_unfit,
+                    may_have_lost_votes: status.is_unfit_to_vote,
                 };
                 self.engine.deliver_highest_vote(answer, seal);
 
                 self.sync
-                    .report_peer_heights(peer, status.height, status.oldest_height);
+                    .report_peer_heights(peer, status.height, status.oldest_held_height);
             }
             NetworkEvent::BlocksWanted {
                 first,
@@ -185,8 +185,8 @@ fn to_sync_blocks(first: Height, read: Result<Vec<RawBlock>, StorageError>) -> V
             .into_iter()
             .map(Arc::unwrap_or_clone)
             .collect(),
-        encoded_block: raw.block,
-        proof: raw.proof,
+        encoded_block: raw.encoded_block,
+        finality_proof: raw.proof,
     };
     blocks.into_iter().map(to_sync_block).collect()
 }
@@ -306,14 +306,14 @@ pub(super) fn status_source(chain: Chain, shared_data: SharedPeerStatusData) -> 
         PeerStatus {
             chain: chain.spec().chain,
             height: head.height(),
-            oldest_height: chain.oldest_block(),
+            oldest_held_height: chain.oldest_block(),
             head_hash: Hash(head.hash.0),
-            epoch: head.validators.epoch(),
-            sealed_epoch: status_data.sealed_epoch,
-            is_unfit: status_data.is_unfit || status_data.is_hung,
-            version: release::agent(),
-            receiver_highest_vote: status_data.highest_votes.get(peer).cloned(),
-            receiver_seal: status_data.seal_notes.get(peer).cloned(),
+            epoch: head.next_block_validators.epoch(),
+            sealed_epoch: status_data.highest_sealed_epoch,
+            is_unfit_to_vote: status_data.is_unfit_to_vote || status_data.is_hung,
+            software_version: release::agent(),
+            receiver_highest_vote: status_data.encoded_highest_votes.get(peer).cloned(),
+            receiver_sealed_note: status_data.encoded_seal_notes.get(peer).cloned(),
         }
     })
 }

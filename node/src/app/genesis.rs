@@ -33,7 +33,7 @@ const DOWNLOAD_FILE_NAME: &str = "genesis.download";
 pub(super) struct ObtainedGenesis {
     /// The genesis without its accounts.
     pub(super) genesis_head: GenesisHead,
-    pub(super) label: NodeId,
+    pub(super) node_id: NodeId,
     /// Keeps the node registered while it loads the genesis. Drop this guard once the genesis
     /// accounts are in the state store.
     pub(super) registration_guard: Option<DropGuard>,
@@ -93,7 +93,7 @@ pub(super) async fn obtain(
             registry.map(|link| link.register_while_loading(label, &head.document, files));
         return Ok(Some(ObtainedGenesis {
             genesis_head: head.clone(),
-            label: label.clone(),
+            node_id: label.clone(),
             registration_guard,
         }));
     }
@@ -135,7 +135,7 @@ pub(super) async fn obtain(
     };
     Ok(Some(ObtainedGenesis {
         genesis_head: head,
-        label,
+        node_id: label,
         registration_guard,
     }))
 }

@@ -13,8 +13,9 @@ use crate::node::Node;
 #[derive(Serialize)]
 struct HoldingsResponse {
     #[serde(flatten)]
-    holdings: HeldBlocks,
-    is_unfit: bool,
+    held_blocks: HeldBlocks,
+    #[serde(rename = "is_unfit")]
+    is_unfit_to_vote: bool,
 }
 
 /// Returns the route for the control socket. `node` returns `None` while the node starts.
@@ -27,8 +28,8 @@ pub(super) fn route(
             let read = tokio::task::spawn_blocking(move || {
                 let node = node?;
                 Some(HoldingsResponse {
-                    holdings: HeldBlocks::of(&node.chain).ok()?,
-                    is_unfit: node.status().unfit_reason.is_some(),
+                    held_blocks: HeldBlocks::of(&node.chain).ok()?,
+                    is_unfit_to_vote: node.status().unfit_to_vote_reason.is_some(),
                 })
             });
             read.await

@@ -156,12 +156,12 @@ impl Listeners {
                 Arc::clone(&status),
                 Arc::clone(&metrics),
                 token,
-                config.rpc_access.refusals.clone(),
+                config.rpc_access.refusal_recorder.clone(),
                 config.republishing(),
             )
         };
 
-        if let Some(tokens) = config.read_token.clone() {
+        if let Some(tokens) = config.monitoring_token.clone() {
             let following = shutdown.clone().run_until_cancelled_owned(tokens.follow());
             self.tasks.spawn(async {
                 following.await;
@@ -182,7 +182,7 @@ impl Listeners {
 
         // A client of the control socket needs no token.
         let control_routes = routes(None);
-        let public_routes = routes(config.read_token.clone());
+        let public_routes = routes(config.monitoring_token.clone());
         let control_routes = control_routes
             .merge(drain::route(self.registry.as_ref(), status))
             .merge(holdings::route(move || {

@@ -26,7 +26,7 @@ impl NodeInstrumentation {
     /// Adds the metrics of all other parts to `registry`, which already has the network's metrics.
     pub(super) fn new(config: &Config, storage: &Storage, mut registry: Registry) -> Self {
         let spans = config
-            .traces
+            .trace_export
             .as_ref()
             .map_or_else(SpanCollector::default, |traces| {
                 SpanCollector::new(traces.sampling_ratio)
@@ -40,7 +40,7 @@ impl NodeInstrumentation {
         engine.declare(&mut catalog);
         rpc.declare(&mut catalog);
         spans.declare(&mut catalog);
-        config.rpc_access.refusals.declare(&mut catalog);
+        config.rpc_access.refusal_recorder.declare(&mut catalog);
         if let Some(tokens) = &config.rpc_access.token_file {
             tokens.metrics().declare(&mut catalog);
         }

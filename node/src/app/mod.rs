@@ -98,7 +98,7 @@ async fn run_until_stopped(config: &Config, shutdown: CancellationToken) -> anyh
         let chain = &storage.chain;
         let authority = storage.authority.as_ref();
         match registry
-            .await_own_key(&storage.label, chain, authority, (readiness, &shutdown))
+            .await_own_key(&storage.node_id, chain, authority, (readiness, &shutdown))
             .await
         {
             Ok(Some(clearance)) => {

@@ -73,11 +73,12 @@ impl Services {
         let health = NodeHealthSources {
             node: node(),
             readiness: listeners.readiness.subscribe(),
-            registry: registry.map(|registry| RegistryStatusPoller::new(registry, chain.clone())),
+            registry_status_poller: registry
+                .map(|registry| RegistryStatusPoller::new(registry, chain.clone())),
         };
         listeners.publish(
             health.clone(),
-            Arc::clone(&consensus.meters.exported_metrics),
+            Arc::clone(&consensus.instrumentation.exported_metrics),
         );
 
         let mut services = Self {
@@ -97,7 +98,7 @@ impl Services {
                     data_dir: Arc::clone(data),
                     sync: services.node.sync.clone(),
                     sources: services.node.chain_data_sources.clone(),
-                    applier: Arc::clone(&consensus.applier),
+                    applier: Arc::clone(&consensus.block_applier),
                 };
                 services.tasks.spawn(follow::run(follower, parts));
             }
@@ -119,10 +120,10 @@ impl Services {
         services.serve_rpc(config, storage, consensus, rpc, shutdown.clone());
 
         let tasks = &mut services.tasks;
-        if let Some(settings) = &config.traces {
+        if let Some(settings) = &config.trace_export {
             tasks.spawn(traces::run(
                 &settings.collector_url,
-                consensus.meters.spans.clone(),
+                consensus.instrumentation.spans.clone(),
                 node(),
                 started_at,
                 readiness.subscribe(),
@@ -152,12 +153,12 @@ impl Services {
         tasks.spawn(scrub::run(
             chain.clone(),
             data.clone(),
-            config.scrub_interval,
+            config.storage_scrub_interval,
         ));
         tasks.spawn(scrub::watch_store(chain.clone()));
 
         tasks.spawn(events::update_readiness(node(), readiness.clone()));
-        tracing::info!(node = %storage.label, rpc = %rpc_address, height = chain.head().header.number, "node is up");
+        tracing::info!(node = %storage.node_id, rpc = %rpc_address, height = chain.head().header.number, "node is up");
         Ok(services)
     }
 
@@ -184,7 +185,7 @@ impl Services {
             configured_peers: admission::configured_peers(config)?,
         }));
 
-        if let Some(outlook) = self.health.registry.clone() {
+        if let Some(outlook) = self.health.registry_status_poller.clone() {
             self.tasks.spawn(outlook.run());
         }
         if let Some(registry) = registry {
@@ -192,7 +193,7 @@ impl Services {
                 node: Arc::clone(&self.node),
                 peers,
                 directive_context: orders,
-                consensus_timeout: config.consensus_timeout,
+                consensus_timeout: config.stall_report_timeout,
                 data_dir: data,
                 shutdown,
             }));
@@ -225,11 +226,11 @@ impl Services {
                 serves_followers: config.serves_followers.unwrap_or(is_development),
             }),
             limits: config.rpc_limits.clone(),
-            cors_origins: config.rpc_origins.clone(),
+            cors_origins: config.rpc_cors_origins.clone(),
             access: config.rpc_access.clone(),
-            metrics: consensus.meters.rpc.clone(),
+            metrics: consensus.instrumentation.rpc.clone(),
         };
-        let metrics = consensus.meters.embedded_gateway.clone();
+        let metrics = consensus.instrumentation.embedded_gateway.clone();
         let front = follow::front(config, self.node.follower.clone(), &storage.chain, metrics);
         let tls = config.rpc_tls.clone();
 
@@ -291,10 +292,10 @@ fn assemble_node(
     history: HistoryRetention,
 ) -> Node {
     let data = &storage.data_dir;
-    let meters = &consensus.meters;
+    let meters = &consensus.instrumentation;
 
     Node {
-        label: watch::Sender::new(storage.label.clone()),
+        label: watch::Sender::new(storage.node_id.clone()),
         volume_id: data.volume_id(),
         incarnation: data.incarnation(),
         public_key: data.key().public(),
@@ -306,7 +307,7 @@ fn assemble_node(
         chain_data_sources: consensus.chain_data_sources.clone(),
         state_sync_trust: consensus.state_sync_trust.clone(),
         history_retention: history,
-        keeps_all_state: config.lookups.is_archive(),
+        keeps_all_state: config.state_history_and_indexes.is_archive(),
         data_dir: Arc::clone(data),
         catch_up_estimator: CatchUpEstimator::default(),
         heartbeat_trigger: Arc::default(),

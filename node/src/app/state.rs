@@ -67,13 +67,17 @@ pub(super) async fn open_chain(
     let genesis = GenesisState::File(data.genesis_path());
 
     let is_development = spec.genesis.axolotl().has_development_defaults;
-    let state_history = config.lookups.state_history(is_development);
-    let address_index = config.lookups.address_index(is_development);
+    let state_history = config
+        .state_history_and_indexes
+        .state_history(is_development);
+    let address_index = config
+        .state_history_and_indexes
+        .address_index(is_development);
     tracing::info!(?state_history, address_index, "opening the chain");
     let options = StorageOptions {
         min_blocks_for_state_sync: min_blocks_for_state_sync(config, &spec, data),
         state_history,
-        indexes_by_address: Some(address_index),
+        should_index_by_address: Some(address_index),
         block_log_segment_bytes: config.block_retention.segment_bytes(),
         ..StorageOptions::for_memory_budget(config.memory_budget_bytes)
     };

@@ -29,7 +29,7 @@ use crate::{
 /// The open stores.
 pub(super) struct Storage {
     pub(super) data_dir: Arc<DataDir>,
-    pub(super) label: NodeId,
+    pub(super) node_id: NodeId,
     pub(super) chain: Chain,
     pub(super) txpool: TxPool,
     pub(super) authority: Option<ObeyedAuthority>,
@@ -53,7 +53,7 @@ impl Storage {
     ) -> anyhow::Result<Option<(Self, RecoveredState)>> {
         let ObtainedGenesis {
             genesis_head: head,
-            label,
+            node_id: label,
             registration_guard,
         } = genesis;
         let excerpt = data.genesis_excerpt(&head);
@@ -90,11 +90,11 @@ impl Storage {
         readiness.send_replace(Readiness::Starting(Unready::ReadingJournal));
         let (txpool, readmission) = open_pool(config, data, &chain).await?;
 
-        let authority = ObeyedAuthority::of(&spec.genesis, last_directive(data)?.mandate)
+        let authority = ObeyedAuthority::of(&spec.genesis, last_directive(data)?.signing_authority)
             .map(|authority| authority.following(chain.subscribe()));
         let storage = Self {
             data_dir: Arc::clone(data),
-            label,
+            node_id: label,
             chain,
             txpool,
             authority,
@@ -145,7 +145,7 @@ async fn open_pool(
     };
     let limits = TxPoolLimits {
         max_transactions: max_count,
-        max_growth_bytes: growth_bytes,
+        max_gas_scaled_extra_bytes: growth_bytes,
         max_per_sender: config.mempool_max_per_sender,
         ..TxPoolLimits::default()
     };

@@ -99,8 +99,8 @@ pub(super) async fn chunk(
     }
 
     let combine = |(block, receipts): (SyncBlock, _)| UnverifiedBlock {
-        block: block.encoded_block,
-        proof: block.proof,
+        encoded_block: block.encoded_block,
+        proof: block.finality_proof,
         receipts,
         revert_reasons: None,
     };

@@ -348,7 +348,7 @@ impl BackfillPlanner {
 fn total_bytes(blocks: &[UnverifiedBlock]) -> usize {
     let size = |block: &UnverifiedBlock| {
         let receipt_bytes = block.receipts.as_ref().map_or(0, |receipts| receipts.len());
-        block.block.len() + block.proof.size() + receipt_bytes
+        block.encoded_block.len() + block.proof.size() + receipt_bytes
     };
     blocks.iter().map(size).sum()
 }

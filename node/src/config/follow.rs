@@ -27,49 +27,56 @@ const MAX_UPSTREAMS: usize = 8;
 pub(super) struct FollowArgs {
     /// Run as a follower of these gateways, nodes or followers: their JSON-RPC URLs, comma-separated, the preferred one first.
     /// A follower verifies and executes every block, never votes, and needs no registry or peer port. Set GENESIS_HASH too.
-    #[arg(long, env = "FOLLOW", value_name = "URL", value_delimiter = ',', value_parser = upstream_url)]
-    #[arg(add = SecretMark, add = ManagedNodeMark::PerNode)]
-    follow: Vec<RedactedUrl>,
+    #[arg(long = "follow", env = "FOLLOW", value_name = "URL", value_delimiter = ',', value_parser = upstream_url)]
+    #[arg(id = "follow", add = SecretMark, add = ManagedNodeMark::PerNode)]
+    upstream_urls: Vec<RedactedUrl>,
     /// File with the JSON-RPC token of the upstreams; `NAME:SECRET@` in a URL outranks it. Reloaded without a restart.
-    #[arg(long, env = "FOLLOW_TOKEN_FILE", add = InputFileMark::File, add = SecurityMark, add = ManagedNodeMark::PerNode)]
-    follow_token_file: Option<PathBuf>,
+    #[arg(long = "follow-token-file", env = "FOLLOW_TOKEN_FILE", add = InputFileMark::File, add = SecurityMark, add = ManagedNodeMark::PerNode)]
+    #[arg(id = "follow_token_file", value_name = "FOLLOW_TOKEN_FILE")]
+    upstream_token_file: Option<PathBuf>,
     /// CA bundle (PEM) for HTTPS connections to the upstreams, beside the system's CAs. Reloaded without a restart.
-    #[arg(long, env = "FOLLOW_CA_FILE", add = InputFileMark::Reloaded, add = SecurityMark, add = ManagedNodeMark::PerNode)]
-    follow_ca_file: Option<PathBuf>,
+    #[arg(long = "follow-ca-file", env = "FOLLOW_CA_FILE", add = InputFileMark::Reloaded, add = SecurityMark, add = ManagedNodeMark::PerNode)]
+    #[arg(id = "follow_ca_file", value_name = "FOLLOW_CA_FILE")]
+    upstream_ca_file: Option<PathBuf>,
     /// On a follower, where the blocks before the genesis are: the directory of `axolotl genesis import --history`, or the
     /// JSON-RPC URL of a frozen node of the old chain. If unset, the upstreams are asked. Other nodes ignore it.
-    #[arg(long, env = "HISTORY_URL", value_name = "URL", add = SecretMark, add = ManagedNodeMark::OnRequest)]
+    #[arg(long = "history-url", env = "HISTORY_URL", value_name = "URL", add = SecretMark, add = ManagedNodeMark::OnRequest)]
     #[arg(value_parser = value::expecting(HistoryUrl::EXPECTED, HistoryUrl::parse))]
-    history_url: Option<HistoryUrl>,
+    #[arg(id = "history_url")]
+    pre_genesis_history_url: Option<HistoryUrl>,
     /// On a follower, how long clients cache a nonce (ethers does for 250ms). Their receipts are held back until it has
     /// expired. With `0s`, receipts are neither held back nor waited for. Other nodes ignore it.
     #[arg(
-        long,
+        long = "receipt-delay",
         env = "RECEIPT_DELAY",
         default_value = "250ms",
         value_name = "TIME"
     )]
     #[arg(value_parser = value::time(Duration::ZERO..=MAX_RECEIPT_DELAY), add = ManagedNodeMark::OnRequest)]
-    receipt_delay: Duration,
+    #[arg(id = "receipt_delay")]
+    client_nonce_cache_time: Duration,
     /// On a follower, answer a send only when its transaction is final, as a gateway does: `true` or `false`. Other nodes
     /// ignore it.
     #[arg(
-        long,
+        long = "wait-for-finality",
         env = "WAIT_FOR_FINALITY",
         default_value = "false",
         value_name = "BOOL"
     )]
     #[arg(value_parser = value::boolean(), action = ArgAction::Set, add = ManagedNodeMark::OnRequest)]
-    wait_for_finality: bool,
+    #[arg(id = "wait_for_finality")]
+    should_sends_await_finality: bool,
     /// HTTP proxy for a follower's calls to FOLLOW and HISTORY_URL, such as http://NAME:PASSWORD@proxy:3128. No other traffic uses it.
     #[arg(long, env = "OUTBOUND_PROXY", value_name = "URL", add = SecretMark, add = ManagedNodeMark::OnRequest)]
     outbound_proxy: Option<ProxyUrl>,
     /// Hosts, domains and networks that are reached without OUTBOUND_PROXY, comma-separated.
-    #[arg(long, env = "NO_PROXY", value_name = "HOSTS", add = ManagedNodeMark::OnRequest)]
-    no_proxy: Option<String>,
+    #[arg(long = "no-proxy", env = "NO_PROXY", value_name = "HOSTS", add = ManagedNodeMark::OnRequest)]
+    #[arg(id = "no_proxy")]
+    proxy_bypass_hosts: Option<String>,
     /// Let followers sync from this node: `true` or `false`; if unset, followers and the nodes of a development chain do.
-    #[arg(long, env = "SERVE_FOLLOWERS", value_parser = value::boolean())]
-    pub(super) serve_followers: Option<bool>,
+    #[arg(long = "serve-followers", env = "SERVE_FOLLOWERS", value_parser = value::boolean())]
+    #[arg(id = "serve_followers", value_name = "SERVE_FOLLOWERS")]
+    pub(super) should_serve_followers: Option<bool>,
 }
 
 fn upstream_url(text: &str) -> anyhow::Result<RedactedUrl> {
@@ -87,11 +94,11 @@ pub struct FollowSettings {
     /// The CAs that are trusted for HTTPS connections.
     pub tls_trust: TlsTrust,
     /// Where the blocks before the genesis come from. If `None`, the upstreams are asked for them.
-    pub history_url: Option<HistoryUrl>,
+    pub pre_genesis_history_url: Option<HistoryUrl>,
     /// How long the follower's clients cache a nonce.
-    pub receipt_delay: Duration,
+    pub client_nonce_cache_time: Duration,
     /// Whether a send is answered only when its transaction is final.
-    pub waits_for_finality: bool,
+    pub should_sends_await_finality: bool,
     /// The proxy settings for calls to the upstreams and to `history_url`.
     pub proxy_settings: ProxySettings,
 }
@@ -121,7 +128,7 @@ impl FollowSettings {
 
 impl FollowArgs {
     pub(super) fn is_follower(&self) -> bool {
-        !self.follow.is_empty()
+        !self.upstream_urls.is_empty()
     }
 
     /// Returns the settings of a follower; `None` for any other node.
@@ -131,7 +138,7 @@ impl FollowArgs {
         faults: &mut ConfigurationFaults,
     ) -> Option<FollowSettings> {
         let mut upstreams = Vec::new();
-        for url in self.follow {
+        for url in self.upstream_urls {
             if !upstreams.contains(&url) {
                 upstreams.push(url);
             }
@@ -145,7 +152,7 @@ impl FollowArgs {
         }
 
         let configured_cas = self
-            .follow_ca_file
+            .upstream_ca_file
             .map(|file| TlsTrust::from_file_reloading(file, ca_hash_in));
         let trust = match faults
             .check_transient("FOLLOW_CA_FILE", configured_cas.transpose())
@@ -161,7 +168,7 @@ impl FollowArgs {
 
         let token = faults.load(
             "FOLLOW_TOKEN_FILE",
-            self.follow_token_file.as_deref(),
+            self.upstream_token_file.as_deref(),
             TokenFile::open,
         );
 
@@ -169,11 +176,14 @@ impl FollowArgs {
             upstreams,
             token_file: token,
             tls_trust: trust,
-            history_url: self.history_url,
-            receipt_delay: self.receipt_delay,
-            waits_for_finality: self.wait_for_finality,
-            proxy_settings: ProxySettings::new(self.outbound_proxy, self.no_proxy.as_deref())
-                .with_environment(|name| sources.variable(name).is_some()),
+            pre_genesis_history_url: self.pre_genesis_history_url,
+            client_nonce_cache_time: self.client_nonce_cache_time,
+            should_sends_await_finality: self.should_sends_await_finality,
+            proxy_settings: ProxySettings::new(
+                self.outbound_proxy,
+                self.proxy_bypass_hosts.as_deref(),
+            )
+            .with_environment(|name| sources.variable(name).is_some()),
         })
     }
 }

@@ -64,8 +64,9 @@ pub(super) struct RpcArgs {
     jwt_audience: Option<String>,
     /// Allowed JSON-RPC methods, comma-separated: full names, prefixes such as `eth_`, `read`, or `*` for all. A gateway in
     /// front of this node needs `eth_` and `axolotl_status`.
-    #[arg(long, env = "RPC_METHODS", default_value = "*", add = SecurityMark)]
-    rpc_methods: AllowedMethods,
+    #[arg(long = "rpc-methods", env = "RPC_METHODS", default_value = "*", add = SecurityMark)]
+    #[arg(id = "rpc_methods", value_name = "RPC_METHODS")]
+    allowed_rpc_methods: AllowedMethods,
     /// TLS certificate file (PEM, followed by any intermediates); enables HTTPS for JSON-RPC. Reloaded without a
     /// restart.
     #[arg(long, env = "TLS_CERT_FILE")]
@@ -99,8 +100,8 @@ impl RpcArgs {
             jwt_issuer: faults.load("RPC_JWT_PUBLIC_KEY_FILE", key_file, |file| {
                 JwtIssuer::open(file, expected)
             }),
-            allowed_methods: self.rpc_methods.clone(),
-            refusals: RefusalRecorder::default(),
+            allowed_methods: self.allowed_rpc_methods.clone(),
+            refusal_recorder: RefusalRecorder::default(),
         }
     }
 
@@ -120,8 +121,10 @@ impl RpcArgs {
             request_timeout: defaults.request_timeout.max(self.rpc_timeout),
             max_response_bytes,
             answer_budget_bytes: max_response_bytes + OTHER_ANSWERS_BYTES,
-            max_logs: self.rpc_max_logs.unwrap_or(defaults.max_logs),
-            max_log_blocks: self.rpc_max_log_blocks.unwrap_or(defaults.max_log_blocks),
+            max_logs_per_answer: self.rpc_max_logs.unwrap_or(defaults.max_logs_per_answer),
+            max_unfiltered_log_blocks: self
+                .rpc_max_log_blocks
+                .unwrap_or(defaults.max_unfiltered_log_blocks),
             ..defaults
         }
     }

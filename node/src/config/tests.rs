@@ -25,11 +25,16 @@ fn a_registry_url_or_a_node_id_with_a_stored_genesis_is_enough_configuration() {
         (50051, 8080, 8545)
     );
     assert!(
-        !config.lookups.address_index(false),
+        !config.state_history_and_indexes.address_index(false),
         "validators have enough to do"
     );
     let observer = ["--registry-url=http://registry:9090", "--role=observer"];
-    assert!(read(&observer).unwrap().lookups.address_index(false));
+    assert!(
+        read(&observer)
+            .unwrap()
+            .state_history_and_indexes
+            .address_index(false)
+    );
     let error = read(&["--data-dir", "/nowhere"]).unwrap_err();
     assert_eq!(error.lines.len(), 2, "{error}");
     assert!(
@@ -190,7 +195,7 @@ fn all_blocks_are_retained_unless_a_setting_limits_them() {
 fn a_development_chain_defaults_to_longer_state_history_and_an_address_index() {
     let kept = |flags: &[&str], is_development| {
         let line = [&["--registry-url=http://registry:9090"], flags].concat();
-        let lookups = read(&line).unwrap().lookups;
+        let lookups = read(&line).unwrap().state_history_and_indexes;
         (
             lookups.state_history(is_development),
             lookups.address_index(is_development),

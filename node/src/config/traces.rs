@@ -21,9 +21,14 @@ pub(super) struct TraceArgs {
     #[arg(long, env = "OTEL_EXPORTER_OTLP_ENDPOINT", value_parser = endpoint)]
     otlp_endpoint: Option<Url>,
     /// Fraction of transactions to trace, from 0 to 1. Nodes with the same ratio sample the same transactions.
-    #[arg(long, env = "OTEL_TRACES_SAMPLER_ARG", default_value = "1")]
+    #[arg(
+        long = "trace-share",
+        env = "OTEL_TRACES_SAMPLER_ARG",
+        default_value = "1"
+    )]
     #[arg(value_parser = value::within("a share", 0.0..=1.0))]
-    trace_share: f64,
+    #[arg(id = "trace_share", value_name = "TRACE_SHARE")]
+    trace_sampling_ratio: f64,
 }
 
 impl TraceArgs {
@@ -31,7 +36,7 @@ impl TraceArgs {
     pub(super) fn settings(self) -> Option<TraceSettings> {
         Some(TraceSettings {
             collector_url: self.otlp_endpoint?,
-            sampling_ratio: self.trace_share,
+            sampling_ratio: self.trace_sampling_ratio,
         })
     }
 }

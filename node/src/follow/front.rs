@@ -24,7 +24,7 @@ impl Front for EmbeddedGatewayAdapter {
         self.0.answer(EmbeddedRequest {
             body: request.body,
             headers: request.headers,
-            client: request.client,
+            client_address_chain: request.client,
             grant: request.grant,
             node: Arc::new(RpcBackendAdapter(request.backend)),
         })
@@ -54,17 +54,17 @@ pub(crate) fn front(
     let embedded = EmbeddedConfig {
         genesis_hash: chain.spec().chain.genesis_hash,
         chain_id: chain.spec().chain_id(),
-        origin: chain.origin(),
+        genesis_height: chain.origin(),
         access: config.rpc_access.clone(),
-        cors_origins: config.rpc_origins.clone(),
-        receipt_delay: settings.receipt_delay,
-        waits_for_finality: settings.waits_for_finality,
-        history_url: settings.history_url.clone(),
+        cors_origins: config.rpc_cors_origins.clone(),
+        client_nonce_cache_ttl: settings.client_nonce_cache_time,
+        waits_for_finality: settings.should_sends_await_finality,
+        old_chain_history_url: settings.pre_genesis_history_url.clone(),
         history_tls_trust: settings.tls_trust.clone(),
         history_proxy: settings.proxy_settings.clone(),
-        upstreams: Arc::new(move || usable_upstreams(&follower)),
+        fallback_history_upstreams: Arc::new(move || usable_upstreams(&follower)),
         max_history_answer_bytes: config.rpc_limits.max_response_bytes,
-        max_history_logs: config.rpc_limits.max_logs,
+        max_history_logs: config.rpc_limits.max_logs_per_answer,
         certificate_expiry: certificate.unwrap_or_default(),
         metrics,
     };

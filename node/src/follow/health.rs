@@ -49,7 +49,7 @@ fn obstacle(
     if let Some(signed) = follower.timeline_abandonment.record() {
         return Some(Unready::AbandonedTimeline {
             epoch: signed.record.number,
-            base: signed.record.base_height,
+            base: signed.record.starts_after_height,
             height,
         });
     }

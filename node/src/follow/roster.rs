@@ -35,10 +35,10 @@ struct UpstreamHealth {
     /// When the upstream was last seen failing, stalled or doubted.
     last_unhealthy_at: Duration,
     /// The height of a verified block that the upstream has not announced, and since when.
-    missing_block_since: Option<(Height, Duration)>,
+    unannounced_block_since: Option<(Height, Duration)>,
     /// Since when the announced head is far ahead, while this node is caught up with another
     /// upstream.
-    far_ahead_since: Option<Duration>,
+    head_far_ahead_since: Option<Duration>,
     /// The number of bans for wrong answers. See [`STRIKE_TTL`].
     ban_count: u32,
     banned_until: Duration,
@@ -46,12 +46,12 @@ struct UpstreamHealth {
 
 impl UpstreamHealth {
     fn has_stalled(&self, now: Duration) -> bool {
-        self.missing_block_since
+        self.unannounced_block_since
             .is_some_and(|(_, since)| now - since >= STALL_TIMEOUT)
     }
 
     fn is_doubted(&self, now: Duration) -> bool {
-        self.far_ahead_since
+        self.head_far_ahead_since
             .is_some_and(|since| now - since >= DOUBT_TIMEOUT)
     }
 
@@ -81,8 +81,8 @@ impl UpstreamRoster {
         let entry = UpstreamHealth {
             announced_head: Err(UpstreamFailure::NotYetAnswered),
             last_unhealthy_at: Duration::ZERO,
-            missing_block_since: None,
-            far_ahead_since: None,
+            unannounced_block_since: None,
+            head_far_ahead_since: None,
             ban_count: 0,
             banned_until: Duration::ZERO,
         };
@@ -129,7 +129,7 @@ impl UpstreamRoster {
 
         // The upstream stops lagging once it announces the block that it was missing.
         entry
-            .missing_block_since
+            .unannounced_block_since
             .take_if(|(missing, _)| head.as_ref().is_ok_and(|head| head >= missing));
         entry.announced_head = head;
     }
@@ -167,7 +167,7 @@ impl UpstreamRoster {
                 .as_ref()
                 .is_ok_and(|head| *head >= own_head);
             if !has_announced_own_head {
-                entry.missing_block_since.get_or_insert((own_head, now));
+                entry.unannounced_block_since.get_or_insert((own_head, now));
             }
         }
 
@@ -184,7 +184,8 @@ impl UpstreamRoster {
         for entry in &mut self.upstreams {
             let is_ahead =
                 is_caught_up_with_any && entry.current_head(now).is_some_and(is_far_ahead);
-            entry.far_ahead_since = is_ahead.then(|| entry.far_ahead_since.unwrap_or(now));
+            entry.head_far_ahead_since =
+                is_ahead.then(|| entry.head_far_ahead_since.unwrap_or(now));
             if !entry.is_healthy(now) {
                 entry.last_unhealthy_at = now;
             }

@@ -44,14 +44,14 @@ pub(super) struct UpstreamSource {
     has_withheld_block: AtomicBool,
     /// Whether the upstream has delivered a block below the oldest that it announces, and has
     /// refused none since.
-    serves_older_blocks: AtomicBool,
+    serves_blocks_below_announced: AtomicBool,
 }
 
 pub(super) fn sync_block(served: ServedBlock) -> SyncBlock {
     SyncBlock {
         records: served.epoch_records,
-        encoded_block: served.block.into(),
-        proof: served.proof,
+        encoded_block: served.encoded_block.into(),
+        finality_proof: served.proof,
     }
 }
 
@@ -62,7 +62,7 @@ impl UpstreamSource {
             upstream_index: index,
             request_permits: Semaphore::new(MAX_CONCURRENT_REQUESTS),
             has_withheld_block: AtomicBool::new(false),
-            serves_older_blocks: AtomicBool::new(false),
+            serves_blocks_below_announced: AtomicBool::new(false),
         }
     }
 
@@ -78,27 +78,29 @@ impl UpstreamSource {
             self.follower.now(),
         );
         self.follower.upstreams[self.upstream_index]
-            .promoted_or_banned
+            .promotion_or_ban_signal
             .notify_one();
     }
 
     /// Returns whether the upstream delivers a block below the oldest that it announces. A gateway
     /// announces the blocks of one of its nodes, but passes a request on to any that can answer.
     pub(super) async fn serves_older_block(&self, height: Height) -> bool {
-        if self.serves_older_blocks.load(Ordering::Relaxed) {
+        if self.serves_blocks_below_announced.load(Ordering::Relaxed) {
             return true;
         }
 
         let answer = self.block_list(SyncRequest::Blocks(height, 1), 1).await;
         let is_served = answer.is_ok_and(|blocks| !blocks.is_empty());
-        self.serves_older_blocks.store(is_served, Ordering::Relaxed);
+        self.serves_blocks_below_announced
+            .store(is_served, Ordering::Relaxed);
         is_served
     }
 
     /// Finds out whether the upstream withholds a block that it has refused. Its last announcement
     /// cannot tell, because the upstream may have pruned the block since.
     async fn examine_refusal(&self, refused: Height) -> Result<(), SourceError> {
-        self.serves_older_blocks.store(false, Ordering::Relaxed);
+        self.serves_blocks_below_announced
+            .store(false, Ordering::Relaxed);
 
         let request = SyncRequest::Head {
             height: Height(0),

@@ -29,7 +29,7 @@ const ABANDONMENT_RECORD: &str = "abandoned";
 pub(crate) struct TimelineAbandonment {
     /// A record that owners, offline keys or witnesses back. It is stored on disk, and the node
     /// stops following.
-    proven_record: OnceLock<Arc<SignedRecord>>,
+    independently_backed_record: OnceLock<Arc<SignedRecord>>,
     /// A record that only the authority signed, whose key may be stolen. The node still follows
     /// other upstreams, and forgets the record when it restarts.
     authority_only_record: OnceLock<Arc<SignedRecord>>,
@@ -42,19 +42,21 @@ impl TimelineAbandonment {
         if let Some(bytes) = data.record(ABANDONMENT_RECORD)? {
             let signed = borsh::from_slice(&bytes)
                 .context("cannot read the record that ended this node's timeline")?;
-            abandonment.proven_record.get_or_init(|| Arc::new(signed));
+            abandonment
+                .independently_backed_record
+                .get_or_init(|| Arc::new(signed));
         }
         Ok(abandonment)
     }
 
     pub(crate) fn record(&self) -> Option<&Arc<SignedRecord>> {
-        self.proven_record
+        self.independently_backed_record
             .get()
             .or(self.authority_only_record.get())
     }
 
     pub(super) fn is_proven(&self) -> bool {
-        self.proven_record.get().is_some()
+        self.independently_backed_record.get().is_some()
     }
 
     /// Returns whether one of an upstream's records contradicts the chain. Remembers the first
@@ -72,7 +74,7 @@ impl TimelineAbandonment {
             let slot = match validation_error {
                 Some(RecordValidationError::Rejected(RecordRejection::Conflict(_))) => {
                     data.write_record(ABANDONMENT_RECORD, &borsh::to_vec(&signed)?)?;
-                    &self.proven_record
+                    &self.independently_backed_record
                 }
                 Some(RecordValidationError::Rejected(RecordRejection::Invalid(why)))
                     if why == InvalidRecord::from(ChainRestartFault::ChainHasContinued) =>
@@ -83,7 +85,7 @@ impl TimelineAbandonment {
             };
 
             let epoch = signed.record.number;
-            let base = signed.record.base_height;
+            let base = signed.record.starts_after_height;
             if slot.set(Arc::new(signed)).is_ok() {
                 tracing::error!(%epoch, %base, "the chain continues without this node's newest blocks; see /readyz, and keep this data directory");
             }

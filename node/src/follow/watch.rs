@@ -68,7 +68,8 @@ impl UpstreamPoller<'_> {
     }
 
     async fn run(self) -> anyhow::Result<()> {
-        let standing_changed = &self.follower.upstreams[self.upstream_index].promoted_or_banned;
+        let standing_changed =
+            &self.follower.upstreams[self.upstream_index].promotion_or_ban_signal;
         let mut last_logged_failure = Some(UpstreamFailure::NotYetAnswered);
 
         loop {
@@ -231,7 +232,7 @@ impl UpstreamPoller<'_> {
 
         let request = SyncRequest::Head {
             height: head.height(),
-            epoch: head.validators.epoch(),
+            epoch: head.next_block_validators.epoch(),
             wants_blocks,
         };
         let timeout = if wants_blocks {
@@ -306,7 +307,7 @@ impl UpstreamPoller<'_> {
 
         if let Some(primary) = new_primary.map(|index| &follower.upstreams[index]) {
             tracing::info!(upstream = %primary.endpoint, "failing over to this upstream");
-            primary.promoted_or_banned.notify_one();
+            primary.promotion_or_ban_signal.notify_one();
         }
     }
 }

@@ -23,7 +23,7 @@ pub struct ObeyedAuthority {
     chain: ChainRef,
     genesis_authorities: GenesisAuthorities,
     /// The authority under which the node last accepted a directive.
-    mandate: watch::Sender<LastObeyedAuthority>,
+    last_obeyed_authority: watch::Sender<LastObeyedAuthority>,
     /// The chain's head, which shows the authority of the epoch records. A node that missed the
     /// directives, or joined later, learns of the authority there. The chain stores it durably.
     chain_head: Option<watch::Receiver<Arc<Head>>>,
@@ -47,7 +47,7 @@ impl ObeyedAuthority {
         Some(Self {
             chain,
             genesis_authorities: authorities,
-            mandate: watch::Sender::new(mandate),
+            last_obeyed_authority: watch::Sender::new(mandate),
             chain_head: None,
         })
     }
@@ -71,7 +71,7 @@ impl ObeyedAuthority {
 
     /// Returns the lowest generation that this node obeys.
     pub fn generation(&self) -> u64 {
-        let mandate = *self.mandate.borrow();
+        let mandate = *self.last_obeyed_authority.borrow();
         let Some(head) = self.head() else {
             return mandate.authority_generation;
         };
@@ -81,19 +81,19 @@ impl ObeyedAuthority {
             .as_ref()
             .map(|certificate| certificate.epoch);
         mandate
-            .lowest_obeyed_generation(&head.validators, certified_epoch)
-            .max(head.authority_generation)
+            .lowest_obeyed_generation(&head.next_block_validators, certified_epoch)
+            .max(head.highest_authority_generation)
     }
 
     /// Subscribes to the mandate: the authority under which the node last accepted a directive.
     pub fn watch(&self) -> watch::Receiver<LastObeyedAuthority> {
-        self.mandate.subscribe()
+        self.last_obeyed_authority.subscribe()
     }
 
     /// Rejects authorities of a lower generation for as long as `mandate` holds. The caller must
     /// make the mandate durable first.
     pub fn accept(&self, mandate: LastObeyedAuthority) {
-        self.mandate.send_replace(mandate);
+        self.last_obeyed_authority.send_replace(mandate);
     }
 
     /// Returns the authority that `appointment` names, or the genesis authority if there is no
@@ -113,7 +113,9 @@ impl ObeyedAuthority {
         }
 
         let head = self.head();
-        let owners = head.as_ref().and_then(|head| head.validators.ownership());
+        let owners = head
+            .as_ref()
+            .and_then(|head| head.next_block_validators.ownership());
         let authority =
             self.genesis_authorities
                 .appointed_authority(&self.chain, owners, appointment)?;
@@ -123,7 +125,7 @@ impl ObeyedAuthority {
             appointment_not_yet_on_chain: None,
         };
         let mandate = head.map_or(permanent_mandate, |head| {
-            LastObeyedAuthority::of(authority, &head.validators)
+            LastObeyedAuthority::of(authority, &head.next_block_validators)
         });
         (authority.generation >= self.generation()).then_some((authority, mandate))
     }
@@ -139,14 +141,14 @@ impl ObeyedAuthority {
             .head()
             .filter(|_| matches!(directive.directive, Directive::Peers { .. }))?;
         let appointment = directive
-            .appointment
+            .signer_appointment
             .as_deref()
             .filter(|appointment| !appointment.is_padded())?;
 
         let authority = follow_owners(
             &self.chain,
             &self.genesis_authorities,
-            &head.validators,
+            &head.next_block_validators,
             &directive.owner_change_records,
         )
         .into_iter()
@@ -157,7 +159,7 @@ impl ObeyedAuthority {
                 Some(appointment),
             )
         })?;
-        (authority.generation >= head.authority_generation).then_some(authority)
+        (authority.generation >= head.highest_authority_generation).then_some(authority)
     }
 
     /// Waits until a new epoch, or its first block, makes this node obey the authority that
@@ -166,7 +168,7 @@ impl ObeyedAuthority {
         let mut heads = self.chain_head.clone();
         let mut last_checked = None;
         while let Some(heads) = &mut heads {
-            let epoch = heads.borrow_and_update().validators.epoch();
+            let epoch = heads.borrow_and_update().next_block_validators.epoch();
             let epoch_and_generation = (epoch, self.generation());
 
             // Verifying an appointment costs signature checks, so do not repeat it for every block.
@@ -191,7 +193,7 @@ impl ObeyedAuthority {
         self.chain_head.as_ref().is_some_and(|heads| {
             !self
                 .genesis_authorities
-                .may_stop(node, &heads.borrow().validators)
+                .may_stop(node, &heads.borrow().next_block_validators)
         })
     }
 
@@ -203,8 +205,8 @@ impl ObeyedAuthority {
         request: &RegisterRequest,
         hold: &SignedStopOrNoVoteOrder,
     ) -> bool {
-        let signed_bytes = hold_sign_bytes(self.chain.id.0, &caller, &request.process_id);
-        self.appointed(hold.appointment.as_deref())
+        let signed_bytes = hold_sign_bytes(self.chain.id.0, &caller, &request.random_run_id);
+        self.appointed(hold.signer_appointment.as_deref())
             .is_some_and(|authority| authority.key.verify(&signed_bytes, &hold.signature))
     }
 
@@ -222,13 +224,14 @@ impl ObeyedAuthority {
         let problem: &Problem = problem;
 
         let stop_order = problem.signed_stop_order.as_deref();
-        let authority = self.appointed(stop_order.and_then(|order| order.appointment.as_deref()));
+        let authority =
+            self.appointed(stop_order.and_then(|order| order.signer_appointment.as_deref()));
         authority.is_some_and(|authority| {
             problem.refuses_process(
                 &authority.key,
                 self.chain.id.0,
                 &caller,
-                &request.process_id,
+                &request.random_run_id,
             )
         })
     }

@@ -94,7 +94,7 @@ pub struct LastDirective {
     /// The directive's sequence number.
     pub sequence_number: u64,
     /// The authority that signed the directive. The node obeys no lower generation after it.
-    pub mandate: LastObeyedAuthority,
+    pub signing_authority: LastObeyedAuthority,
 }
 
 /// The node's data for checking a directive.
@@ -105,7 +105,7 @@ pub struct DirectiveContext {
     /// The authority that this node obeys.
     pub authority: ObeyedAuthority,
     /// Number of the last accepted directive.
-    pub last_accepted_number: u64,
+    pub last_accepted_directive_number: u64,
 }
 
 impl DirectiveContext {
@@ -117,7 +117,7 @@ impl DirectiveContext {
         let mandate = self.check_origin(directive)?;
 
         let got = directive.sequence_number;
-        let last = self.last_accepted_number;
+        let last = self.last_accepted_directive_number;
         if got <= last {
             return Err(DirectiveFault::Number { got, last });
         }
@@ -127,7 +127,7 @@ impl DirectiveContext {
 
         Ok(LastDirective {
             sequence_number: got,
-            mandate,
+            signing_authority: mandate,
         })
     }
 
@@ -158,7 +158,7 @@ impl DirectiveContext {
         };
         let (authority, mandate) = self
             .authority
-            .appointed_with_mandate(directive.appointment.as_deref())
+            .appointed_with_mandate(directive.signer_appointment.as_deref())
             .or_else(authority_of_unsynced_owners)
             .ok_or(DirectiveFault::Replaced { obeyed })?;
 
@@ -250,7 +250,10 @@ async fn read_stream(
     directives: &mpsc::Sender<SignedDirective>,
     backoff: &mut Backoff,
 ) -> Result<ControlStreamOutcome, ControlStreamError> {
-    let (url, response) = match client.open_control(context.last_accepted_number).await {
+    let (url, response) = match client
+        .open_control(context.last_accepted_directive_number)
+        .await
+    {
         Ok(opened) => opened,
         Err(error @ RegistryCallError::Refused(_)) => {
             tracing::warn!(%error, "no control stream; retrying");
@@ -267,7 +270,7 @@ async fn read_stream(
     loop {
         let appointment = refused_directive
             .as_ref()
-            .and_then(|directive| directive.appointment.as_deref());
+            .and_then(|directive| directive.signer_appointment.as_deref());
         let next = tokio::select! {
             biased;
             next = tokio::time::timeout(STREAM_IDLE_TIMEOUT, lines.next()) => next,
@@ -292,8 +295,8 @@ async fn read_stream(
         match decode_and_check(context, &line) {
             Ok((directive, last)) => {
                 persist(last)?;
-                context.last_accepted_number = last.sequence_number;
-                context.authority.accept(last.mandate);
+                context.last_accepted_directive_number = last.sequence_number;
+                context.authority.accept(last.signing_authority);
                 if directives.send(directive).await.is_err() {
                     return Ok(ControlStreamOutcome::ReceiverClosed);
                 }
@@ -356,7 +359,7 @@ mod tests {
         DirectiveContext {
             own_key: key,
             authority,
-            last_accepted_number: last,
+            last_accepted_directive_number: last,
         }
     }
 
@@ -419,7 +422,7 @@ mod tests {
             Some(Box::new(appointment))
         };
         let directive = |key: &KeyPair, appointment| SignedDirective {
-            appointment,
+            signer_appointment: appointment,
             ..SignedDirective::new(key, 7, me, 1, Directive::Probe)
         };
         let replaced = |obeyed| Err(DirectiveFault::Replaced { obeyed });
@@ -442,7 +445,7 @@ mod tests {
         for (generation, key, appointment, expected) in table {
             let context = context(me, 0, generation);
             let checked = context.check(&directive(key, appointment.clone()));
-            let obeyed = checked.map(|last| last.mandate.authority_generation);
+            let obeyed = checked.map(|last| last.signing_authority.authority_generation);
             assert_eq!(obeyed, expected, "{generation}, {appointment:?}");
         }
     }

@@ -67,7 +67,7 @@ impl DirectiveExecutor {
 
             // Check the authority again, because an epoch record of another authority may have
             // become final while the directive was queued.
-            let appointment = signed.appointment.as_deref();
+            let appointment = signed.signer_appointment.as_deref();
             let is_authority_replaced = self.authority.appointed(appointment).is_none()
                 && self
                     .authority
@@ -262,9 +262,9 @@ mod tests {
                 kind,
                 predecessor_hash: Hash([2; 32]),
                 members: Vec::new(),
-                base_height: Height(7),
+                starts_after_height: Height(7),
                 expiry_height: None,
-                handover: None,
+                lost_epoch_handover: None,
                 ownership: None,
             };
             Directive::EpochRecord {

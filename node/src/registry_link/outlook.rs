@@ -63,7 +63,11 @@ impl RegistryStatusPoller {
     /// Returns whether the chain has owners. If it has none, the status need not be polled, because
     /// the operator of the nodes reads the registry directly.
     fn has_owners(&self) -> bool {
-        self.chain.head().validators.ownership().is_some()
+        self.chain
+            .head()
+            .next_block_validators
+            .ownership()
+            .is_some()
     }
 
     /// Polls the registry's status until the future is dropped.
@@ -73,7 +77,7 @@ impl RegistryStatusPoller {
                 self.read_status().await;
             }
 
-            let seats = u32::try_from(self.chain.head().validators.len())?;
+            let seats = u32::try_from(self.chain.head().next_block_validators.len())?;
             sleep(MIN_INTERVAL.max(INTERVAL_PER_SEAT * seats)).await;
         }
     }
@@ -84,7 +88,7 @@ impl RegistryStatusPoller {
 
         let mut news = self.latest_status.lock();
         if let Ok(view) = &view {
-            news.last_owner.clone_from(&view.owner);
+            news.last_owner.clone_from(&view.reporting_node_owner);
         }
         news.last_failure = view.as_ref().err().map(ToString::to_string);
         news.view = view.ok();

@@ -127,7 +127,10 @@ impl PeerList {
 
         // The registry repeats the lists at the start of each control stream. Do not write an
         // unchanged list again, unless another authority signed it.
-        let signer = signed.appointment.as_deref().map(Appointment::authority);
+        let signer = signed
+            .signer_appointment
+            .as_deref()
+            .map(Appointment::authority);
         let stored = self
             .data_dir
             .record(record)
@@ -135,7 +138,11 @@ impl PeerList {
             .flatten()
             .and_then(|bytes| serde_json::from_slice::<SignedDirective>(&bytes).ok());
         let is_same_signer = stored.is_none_or(|stored| {
-            stored.appointment.as_deref().map(Appointment::authority) == signer
+            stored
+                .signer_appointment
+                .as_deref()
+                .map(Appointment::authority)
+                == signer
         });
         if *self.registered_peers.borrow() == next && is_same_signer {
             return Ok(());

@@ -132,7 +132,7 @@ pub async fn register_until_genesis(
                 backoff.reset();
 
                 // Keep the assigned label for all further registrations.
-                request.node_id = Some(response.node_id.clone());
+                request.requested_node_id = Some(response.node_id.clone());
 
                 if let Some(value) = &response.genesis {
                     let parsed = match response.genesis_hash {
@@ -253,8 +253,8 @@ pub async fn register_until_alone(
                 max_wait = REGISTRY_START_TIMEOUT;
 
                 let question = FrontierRequest {
-                    epoch: request.epoch.unwrap_or_default(),
-                    starting_process_id: Some(request.process_id),
+                    epoch: request.next_block_epoch.unwrap_or_default(),
+                    starting_process_id: Some(request.random_run_id),
                 };
                 let asking = client.frontier_after(&error, question);
                 if let Some(Some(frontier)) = shutdown.run_until_cancelled(asking).await {
@@ -313,12 +313,12 @@ pub struct RegistryPresence<R, H> {
     pub make_heartbeat: H,
     /// Receives news from the registry. When the channel is full, an update is dropped: each one is
     /// only a hint.
-    pub updates: mpsc::Sender<PresenceUpdate>,
+    pub presence_update_sender: mpsc::Sender<PresenceUpdate>,
     /// Interval of heartbeats. If it is `None`, the registry chooses the interval.
     pub heartbeat_interval: Option<Duration>,
     /// The node's label, as of the last registration. A registry that has lost its store may assign
     /// a different label.
-    pub label: watch::Sender<NodeId>,
+    pub node_label: watch::Sender<NodeId>,
     /// Requests a heartbeat ahead of schedule, after a change that the registry acts on.
     pub heartbeat_trigger: Arc<Notify>,
     /// Set to true once the registry has accepted this process.
@@ -363,7 +363,7 @@ where
         loop {
             let request = (self.make_register_request)();
             let answer = self.client.register(&request).await;
-            if let (Err(error), Some(epoch)) = (&answer, request.epoch) {
+            if let (Err(error), Some(epoch)) = (&answer, request.next_block_epoch) {
                 self.ask_frontier(error, epoch).await;
             }
 
@@ -381,7 +381,7 @@ where
                     tracing::info!(node = %response.node_id, "registered: {}", response.message);
 
                     self.is_admitted.send_replace(true);
-                    self.label.send_replace(response.node_id.clone());
+                    self.node_label.send_replace(response.node_id.clone());
                     self.send_update(PresenceUpdate::Registered(Box::new(response)));
                     return Ok(self.heartbeat_interval.unwrap_or(requested));
                 }
@@ -430,8 +430,8 @@ where
                     }
                     backoff.reset();
 
-                    if health.epoch > beat.epoch {
-                        self.send_update(PresenceUpdate::NewerEpoch(health.epoch));
+                    if health.registry_epoch > beat.epoch {
+                        self.send_update(PresenceUpdate::NewerEpoch(health.registry_epoch));
                     }
                     let pause = pause_before(interval, health.heartbeat_interval_ms);
                     self.send_update(PresenceUpdate::Answered(Box::new(health)));
@@ -471,7 +471,7 @@ where
     }
 
     fn send_update(&self, update: PresenceUpdate) {
-        if self.updates.try_send(update).is_err() {
+        if self.presence_update_sender.try_send(update).is_err() {
             tracing::debug!("an update from the registry was dropped: its queue is full");
         }
     }

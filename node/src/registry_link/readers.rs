@@ -77,8 +77,8 @@ impl ChainDataSource for HistoryReaderLink {
                 self.ask(StoredHistoryRequest::Blocks(first, count)).await?;
             let to_sync_block = |served: ServedBlock| SyncBlock {
                 records: served.epoch_records,
-                encoded_block: served.block.into(),
-                proof: served.proof,
+                encoded_block: served.encoded_block.into(),
+                finality_proof: served.proof,
             };
             Ok(blocks
                 .into_iter()

@@ -84,12 +84,12 @@ impl RegistryLink {
         genesis: Option<&GenesisDocument>,
     ) -> RegisterRequest {
         RegisterRequest {
-            node_id,
+            requested_node_id: node_id,
             wants_first_genesis_seat: self.is_initial_leader,
             role: self.role,
             volume_id: self.identity.volume_id,
-            incarnation: self.identity.incarnation,
-            process_id: self.identity.process_id,
+            node_start_count: self.identity.incarnation,
+            random_run_id: self.identity.process_id,
             genesis_hash: genesis.map(GenesisDocument::hash),
             p2p_addresses: self.identity.p2p_addresses.clone(),
             http_url: self.identity.http_url.clone(),
@@ -97,14 +97,14 @@ impl RegistryLink {
             software_version: env!("CARGO_PKG_VERSION").to_owned(),
             zone: self.zone.clone(),
             supported_versions: VERSIONS,
-            epoch: None,
+            next_block_epoch: None,
         }
     }
 
     /// Returns the registration request of a node that has opened its chain.
     pub(super) fn request_with(&self, label: NodeId, chain: &Chain) -> RegisterRequest {
         RegisterRequest {
-            epoch: Some(chain.head().validators.epoch()),
+            next_block_epoch: Some(chain.head().next_block_validators.epoch()),
             ..self.request(Some(label), Some(&chain.spec().genesis))
         }
     }
@@ -125,7 +125,7 @@ impl RegistryLink {
         Ok(Some(DirectiveContext {
             own_key: self.identity.key.public(),
             authority: authority.clone(),
-            last_accepted_number: last_directive(data)?.sequence_number,
+            last_accepted_directive_number: last_directive(data)?.sequence_number,
         }))
     }
 
@@ -172,7 +172,7 @@ impl RegistryLink {
         let request = self.request_with(label.clone(), chain);
         let is_validator = chain
             .head()
-            .validators
+            .next_block_validators
             .contains(&self.identity.key.public());
         let progress = |error: &RegistryCallError| {
             let why = Unready::KeyInUse {

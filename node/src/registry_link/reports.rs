@@ -90,9 +90,9 @@ impl RegistryLink {
                 let epoch_ends = epoch_ends_receiver.borrow().clone();
                 heartbeat(&node, seq, epoch_ends)
             },
-            updates: update_sender,
+            presence_update_sender: update_sender,
             heartbeat_interval: Some(link.settings.heartbeat_interval),
-            label,
+            node_label: label,
             heartbeat_trigger: Arc::clone(&heartbeat_trigger),
             is_admitted: admission_sender,
         };
@@ -209,7 +209,9 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
     let tls_expiry = node.rpc_certificate_expiry.due(SystemTime::now());
     let pool = node.txpool.stats();
     let pool_epoch = node.last_pool_copy_epoch.borrow().unwrap_or_default();
-    let history = node.history_retention.report(status.damaged_blocks > 0);
+    let history = node
+        .history_retention
+        .report(status.damaged_block_count > 0);
 
     // Report the chain's parameters only if they differ from those of the genesis.
     let genesis_params = node.chain.spec().genesis_params().into();
@@ -232,22 +234,22 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
             .and_then(|end| Some(end.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs())),
         txpools_copied_up_to_epoch: Some(pool_epoch),
         state_history: Some(StateHistoryReport {
-            oldest_readable_state: status.oldest_state_height,
+            oldest_readable_state_height: status.oldest_state_height,
             initial_state_height: node.chain.first_state(),
         }),
         node_id: node.label(),
-        incarnation: node.incarnation,
+        node_start_count: node.incarnation,
         sequence_number: seq,
         height: status.height,
-        oldest_block: node.chain.oldest_block(),
+        oldest_held_block: node.chain.oldest_block(),
         configured_oldest_block: Some(node.lowest_height_to_hold()),
         // Read this after `oldest_block`: backfill marks blocks before it counts them as held.
         damaged_block_ranges: node.unusable_blocks(),
-        epoch: head.validators.epoch(),
-        epoch_record_hash: Some(head.validators.record_hash()),
-        leader: status.leader,
+        epoch: head.next_block_validators.epoch(),
+        epoch_record_hash: Some(head.next_block_validators.record_hash()),
+        head_block_builder: status.head_block_builder,
         tx_pool_size: pool.transaction_count,
-        tx_pool_queued: pool.transaction_count - pool.executable_count,
+        nonce_gapped_tx_count: pool.transaction_count - pool.executable_count,
         is_data_directory_lost: node.data_dir.has_vanished(),
         is_archive_node: node.keeps_all_state
             && status
@@ -256,13 +258,13 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         block_retention: history,
         peer_count: status.peer_count,
         reachable_peers: status.reachable_peers,
-        syncing: is_behind(node, status.syncing, status.height),
+        is_syncing: is_behind(node, status.syncing, status.height),
         catch_up_progress: node.catching_up(),
-        resources: node.resource_meter.read(),
+        resource_usage: node.resource_meter.read(),
         last_commit_age_ms: status.last_commit_age_ms,
         commit_stats: Some(node.commit_meter.take_report(std::time::Instant::now())),
-        voting: status.voting,
-        unfit_reason: status.unfit_reason,
+        is_voting: status.is_voting,
+        unfit_to_vote_reason: status.unfit_to_vote_reason,
         sealed_epoch: status.sealed_epoch,
         received_votes: status.received_votes,
         block_proposal_faults: status.block_proposal_faults,
@@ -288,7 +290,7 @@ struct UrgentHeartbeatFields {
     /// Validators that contradicted themselves.
     equivocators: Vec<PublicKey>,
     /// The proposal's hash, its number of approvals, and the code of what it waits for.
-    governance_proposal: Option<(Hash, usize, Option<String>)>,
+    proposal_hash_approvals_and_wait: Option<(Hash, usize, Option<String>)>,
 }
 
 impl UrgentHeartbeatFields {
@@ -298,9 +300,9 @@ impl UrgentHeartbeatFields {
         Self {
             txpools_copied_up_to_epoch: pool_epoch,
             epoch: status.epoch,
-            is_voting: status.voting,
-            is_unfit: status.unfit_reason.is_some(),
-            has_damaged_blocks: status.damaged_blocks > 0,
+            is_voting: status.is_voting,
+            is_unfit: status.unfit_to_vote_reason.is_some(),
+            has_damaged_blocks: status.damaged_block_count > 0,
             lacks_history: node.lacks_history(),
             is_halted: status.chain_halt.is_some(),
             sealed_epoch: status.sealed_epoch,
@@ -313,11 +315,11 @@ impl UrgentHeartbeatFields {
                 .map(|report| report.validator)
                 .collect(),
             equivocators: status.equivocators,
-            governance_proposal: node.proposal().map(|report| {
+            proposal_hash_approvals_and_wait: node.proposal().map(|report| {
                 (
                     report.record_hash,
                     report.approvals.len(),
-                    report.waits_for.map(|why| why.code),
+                    report.reason_not_voting_yet.map(|why| why.code),
                 )
             }),
         }
@@ -377,7 +379,8 @@ async fn apply_updates(
     while let Some(update) = updates.recv().await {
         match update {
             PresenceUpdate::Registered(response) => {
-                node.state_sync_trust.note_registry_epoch(response.epoch);
+                node.state_sync_trust
+                    .note_registry_epoch(response.registry_epoch);
                 tracing::debug!(role = ?response.role, "registered");
                 node.engine.deliver_frontier_proofs(
                     response

@@ -42,7 +42,7 @@ fn add(store: &StateStore, entries: Range<u64>) {
         validator_sets: Default::default(),
         newest_epoch_starts_at_next_block: false,
         record_due_in_next_block: None,
-        authority_generation: 0,
+        highest_authority_generation: 0,
     };
     for first in entries.step_by(CHECKPOINT as usize) {
         let numbers = first..first + CHECKPOINT;

@@ -401,7 +401,7 @@ pub struct BlockLog {
     index: HeightIndex,
     oldest_height: OldestBlockHeight,
     missing_data_marks: MissingDataMarks,
-    is_compressing: AtomicBool,
+    is_compression_enabled: AtomicBool,
 }
 
 impl BlockLog {
@@ -540,19 +540,19 @@ impl BlockLog {
             log: Mutex::new(log),
             index,
             oldest_height: oldest,
-            is_compressing: AtomicBool::new(false),
+            is_compression_enabled: AtomicBool::new(false),
         })
     }
 
     /// Compresses the records that are appended from this call on, until the log is closed.
     /// Releases up to 0.5 cannot read compressed records.
     pub fn begin_compressing(&self) {
-        self.is_compressing.store(true, Ordering::Release);
+        self.is_compression_enabled.store(true, Ordering::Release);
     }
 
     /// Returns whether new records are compressed.
     pub fn compresses(&self) -> bool {
-        self.is_compressing.load(Ordering::Acquire)
+        self.is_compression_enabled.load(Ordering::Acquire)
     }
 
     /// Returns the form in which a record is appended.

@@ -113,9 +113,12 @@ impl GenesisHead {
 /// The size and modification time of a file, which reveal a change without reading the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Stamp {
-    bytes: u64,
-    seconds: i64,
-    nanoseconds: i64,
+    #[serde(rename = "bytes")]
+    file_size_bytes: u64,
+    #[serde(rename = "seconds")]
+    modified_unix_secs: i64,
+    #[serde(rename = "nanoseconds")]
+    modified_subsec_nanos: i64,
 }
 
 impl Stamp {
@@ -123,9 +126,9 @@ impl Stamp {
     pub(crate) fn of(path: &Path) -> Result<Self, FileError> {
         let metadata = fs::metadata(path).at("look at", path)?;
         Ok(Self {
-            bytes: metadata.len(),
-            seconds: metadata.mtime(),
-            nanoseconds: metadata.mtime_nsec(),
+            file_size_bytes: metadata.len(),
+            modified_unix_secs: metadata.mtime(),
+            modified_subsec_nanos: metadata.mtime_nsec(),
         })
     }
 }

@@ -114,7 +114,7 @@ pub struct Checkpoint {
     /// The recovery or forced record that the next block must carry.
     pub record_due_in_next_block: Option<SignedRecord>,
     /// Highest generation of the authorities that signed the records up to this block.
-    pub authority_generation: u64,
+    pub highest_authority_generation: u64,
 }
 
 /// The form in which a [`Checkpoint`] is stored.
@@ -128,7 +128,7 @@ struct StoredCheckpoint {
     validator_sets: ValidatorSets,
     newest_epoch_starts_at_next_block: bool,
     record_due_in_next_block: Option<SignedRecord>,
-    authority_generation: u64,
+    highest_authority_generation: u64,
 }
 
 /// Why bytes are not a checkpoint.
@@ -169,7 +169,7 @@ impl Checkpoint {
             validator_sets: self.validator_sets.clone(),
             newest_epoch_starts_at_next_block: self.newest_epoch_starts_at_next_block,
             record_due_in_next_block: self.record_due_in_next_block.clone(),
-            authority_generation: self.authority_generation,
+            highest_authority_generation: self.highest_authority_generation,
         };
         borsh::to_vec(&stored).expect("writing to a Vec does not fail")
     }
@@ -197,7 +197,7 @@ impl Checkpoint {
             validator_sets: stored.validator_sets,
             newest_epoch_starts_at_next_block: stored.newest_epoch_starts_at_next_block,
             record_due_in_next_block: stored.record_due_in_next_block,
-            authority_generation: stored.authority_generation,
+            highest_authority_generation: stored.highest_authority_generation,
         })
     }
 }

@@ -42,9 +42,11 @@ pub enum DiskUsageError {
 #[derive(Debug, Serialize)]
 pub struct DiskUsage {
     /// The number of transactions in the index, including those of pruned blocks.
-    pub transactions: u64,
+    #[serde(rename = "transactions")]
+    pub indexed_transaction_count: u64,
     /// The size of the whole directory. The parts add up to it, unless the file system compresses.
-    pub bytes: u64,
+    #[serde(rename = "bytes")]
+    pub total_bytes: u64,
     /// The part of the state store's file length that takes no disk space.
     pub sparse_bytes: u64,
     /// The block log, the consensus log, each non-empty table, the rest of the state store, and all
@@ -58,20 +60,23 @@ pub struct DiskPart {
     /// `blocks`, `consensus`, `state/` and a table, `state/free` or `other`.
     pub name: String,
     /// The disk space that the part takes.
-    pub bytes: u64,
+    #[serde(rename = "bytes")]
+    pub disk_bytes: u64,
     /// Entries of a table.
-    pub entries: Option<u64>,
+    #[serde(rename = "entries")]
+    pub table_entry_count: Option<u64>,
     /// Bytes of a table's keys and values.
-    pub stored_bytes: Option<u64>,
+    #[serde(rename = "stored_bytes")]
+    pub key_value_bytes: Option<u64>,
 }
 
 impl DiskPart {
     fn new(name: &str, bytes: u64) -> Self {
         Self {
             name: name.to_owned(),
-            bytes,
-            entries: None,
-            stored_bytes: None,
+            disk_bytes: bytes,
+            table_entry_count: None,
+            key_value_bytes: None,
         }
     }
 }
@@ -108,9 +113,9 @@ impl DiskUsage {
             free_store_bytes = free_store_bytes.saturating_sub(table.page_bytes);
             parts.push(DiskPart {
                 name: format!("state/{}", table.name),
-                bytes: table.page_bytes,
-                entries: Some(table.entry_count),
-                stored_bytes: Some(table.key_value_bytes),
+                disk_bytes: table.page_bytes,
+                table_entry_count: Some(table.entry_count),
+                key_value_bytes: Some(table.key_value_bytes),
             });
         }
 
@@ -120,8 +125,8 @@ impl DiskUsage {
         parts.push(DiskPart::new("other", other_bytes));
 
         Ok(Self {
-            transactions,
-            bytes: total_bytes,
+            indexed_transaction_count: transactions,
+            total_bytes,
             sparse_bytes: store_length.saturating_sub(store_bytes),
             parts,
         })

@@ -140,7 +140,7 @@ impl BestTransactions {
         for (key, pooled) in pool.heads_after(self.index_cursor, SENDERS_PER_BATCH) {
             count += 1;
             self.index_cursor = Some(key);
-            self.max_unread_tip = key.price.0.saturating_add(slack);
+            self.max_unread_tip = key.effective_tip.0.saturating_add(slack);
             if let Some(candidate) = CandidateTransaction::new(&pool, pooled, self.base_fee)
                 && self.senders_taken_from_index.insert(key.sender)
             {

@@ -15,7 +15,7 @@ pub struct AddTransactionOutcome {
     /// The transaction with the same nonce that was replaced.
     pub replaced: Option<Tx>,
     /// Transactions that became executable, in the order of their nonces, including the new one.
-    pub promoted: Vec<Tx>,
+    pub promoted_to_executable: Vec<Tx>,
     /// Evicted transactions.
     pub evicted: Vec<Tx>,
 }

@@ -23,7 +23,7 @@ pub struct PoolCounters {
     /// Transactions that left the pool without a block, by reason.
     dropped: Family<RefusalLabel, Counter>,
     /// Transactions whose execution was interrupted for the first time.
-    pub marked_heavy: Counter,
+    pub first_time_interrupted_txs: Counter,
     /// Transactions that were dropped for exceeding the limits of a block of their own.
     pub dropped_over_block_limits: Counter,
     /// Bytes of the journal's file.
@@ -63,7 +63,7 @@ impl PoolCounters {
             "axolotl_pool_marked_heavy_total",
             &[],
             "Transactions too slow for an ordinary block, which get one of their own",
-            self.marked_heavy.clone(),
+            self.first_time_interrupted_txs.clone(),
         );
         catalog.counter(
             "axolotl_pool_set_aside_total",

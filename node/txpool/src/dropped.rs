@@ -62,44 +62,49 @@ pub struct DroppedTransaction {
 /// The newest dropped transactions.
 #[derive(Debug, Default)]
 pub(super) struct RecentlyDropped {
-    reasons: HashMap<B256, (DropReason, u64)>,
-    by_age: BTreeMap<u64, B256>,
-    /// Numbers the insertions. `reasons` and `by_age` hold each entry's number.
+    reason_and_number_by_hash: HashMap<B256, (DropReason, u64)>,
+    hash_by_insertion_number: BTreeMap<u64, B256>,
+    /// Numbers the insertions. `reason_and_number_by_hash` and `hash_by_insertion_number` hold each entry's number.
     insertion_count: u64,
     /// The transactions dropped by the current change of the pool, until they are logged and
     /// counted.
-    unreported: Vec<DroppedTransaction>,
+    unreported_drops: Vec<DroppedTransaction>,
 }
 
 impl RecentlyDropped {
     pub(super) fn insert(&mut self, hash: B256, reason: DropReason) {
-        self.unreported.push(DroppedTransaction { hash, reason });
+        self.unreported_drops
+            .push(DroppedTransaction { hash, reason });
 
         self.remove(&hash);
         self.insertion_count += 1;
-        self.reasons.insert(hash, (reason, self.insertion_count));
-        self.by_age.insert(self.insertion_count, hash);
+        self.reason_and_number_by_hash
+            .insert(hash, (reason, self.insertion_count));
+        self.hash_by_insertion_number
+            .insert(self.insertion_count, hash);
 
-        if self.by_age.len() > DROPPED_MAX
-            && let Some((_, oldest)) = self.by_age.pop_first()
+        if self.hash_by_insertion_number.len() > DROPPED_MAX
+            && let Some((_, oldest)) = self.hash_by_insertion_number.pop_first()
         {
-            self.reasons.remove(&oldest);
+            self.reason_and_number_by_hash.remove(&oldest);
         }
     }
 
     /// Forgets a transaction that is in the pool again, or in a block.
     pub(super) fn remove(&mut self, hash: &B256) {
-        if let Some((_, insertion_number)) = self.reasons.remove(hash) {
-            self.by_age.remove(&insertion_number);
+        if let Some((_, insertion_number)) = self.reason_and_number_by_hash.remove(hash) {
+            self.hash_by_insertion_number.remove(&insertion_number);
         }
     }
 
     pub(super) fn get(&self, hash: &B256) -> Option<DropReason> {
-        self.reasons.get(hash).map(|(reason, _)| *reason)
+        self.reason_and_number_by_hash
+            .get(hash)
+            .map(|(reason, _)| *reason)
     }
 
     /// Takes the transactions that were dropped since the last call.
     pub(super) fn take_unreported(&mut self) -> Vec<DroppedTransaction> {
-        std::mem::take(&mut self.unreported)
+        std::mem::take(&mut self.unreported_drops)
     }
 }

@@ -46,8 +46,8 @@ pub struct InterruptedTransaction {
 pub(super) struct InterruptedTransactions {
     by_hash: HashMap<B256, (InterruptedTransaction, u64)>,
     by_nonce: BTreeSet<(Address, u64, B256)>,
-    by_age: BTreeMap<u64, B256>,
-    /// Numbers the insertions. `by_hash` and `by_age` hold each entry's number.
+    hash_by_insertion_number: BTreeMap<u64, B256>,
+    /// Numbers the insertions. `by_hash` and `hash_by_insertion_number` hold each entry's number.
     insertion_count: u64,
 }
 
@@ -57,10 +57,11 @@ impl InterruptedTransactions {
         self.insertion_count += 1;
         self.by_hash.insert(new.hash, (new, self.insertion_count));
         self.by_nonce.insert((new.sender, new.nonce, new.hash));
-        self.by_age.insert(self.insertion_count, new.hash);
+        self.hash_by_insertion_number
+            .insert(self.insertion_count, new.hash);
 
-        if self.by_age.len() > INTERRUPTED_MAX
-            && let Some((_, oldest)) = self.by_age.pop_first()
+        if self.hash_by_insertion_number.len() > INTERRUPTED_MAX
+            && let Some((_, oldest)) = self.hash_by_insertion_number.pop_first()
         {
             self.remove(&oldest);
         }
@@ -70,7 +71,7 @@ impl InterruptedTransactions {
         if let Some((removed, insertion_number)) = self.by_hash.remove(hash) {
             self.by_nonce
                 .remove(&(removed.sender, removed.nonce, removed.hash));
-            self.by_age.remove(&insertion_number);
+            self.hash_by_insertion_number.remove(&insertion_number);
         }
     }
 
@@ -107,7 +108,7 @@ impl InterruptedTransactions {
 
     /// Iterates over all entries, the oldest first.
     pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = InterruptedTransaction> {
-        self.by_age
+        self.hash_by_insertion_number
             .values()
             .filter_map(|hash| self.by_hash.get(hash))
             .map(|(known, _)| *known)

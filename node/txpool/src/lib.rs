@@ -77,7 +77,7 @@ pub struct TxPool {
     work_notification: Arc<Notify>,
     /// Whether the last call of [`work`](Self::work) found an ordinary transaction. If so, its
     /// caller need not be woken for further ones.
-    has_work: Arc<AtomicBool>,
+    last_poll_found_transaction: Arc<AtomicBool>,
     /// Age of the pool when a transaction last became executable, microseconds.
     last_executable_at_micros: Arc<AtomicU64>,
     /// The number of the next block's fork, according to the epoch records.
@@ -101,7 +101,7 @@ impl TxPool {
             decode_cache: Arc::default(),
             new_transactions: broadcast::Sender::new(NEW_TRANSACTIONS_CAPACITY),
             work_notification: Arc::new(Notify::new()),
-            has_work: Arc::default(),
+            last_poll_found_transaction: Arc::default(),
             last_executable_at_micros: Arc::default(),
             next_fork_number: Arc::new(AtomicU64::new(Fork::default().0)),
             counters: PoolCounters::default(),
@@ -224,7 +224,10 @@ impl TxPool {
 
     /// Returns whether the next block has account rules.
     pub fn has_account_rules(&self) -> bool {
-        self.next_block_params.read().account_rules.is_some()
+        self.next_block_params
+            .read()
+            .account_rules_contract
+            .is_some()
     }
 
     /// Returns whether a transaction passes the checks of [`Self::add`] that do not depend on other
@@ -337,7 +340,7 @@ impl TxPool {
         if is_new && let Some(journal) = &self.journal {
             journal.push_transaction(&tx);
         }
-        self.announce(&added.promoted, is_new);
+        self.announce(&added.promoted_to_executable, is_new);
         Ok(added)
     }
 
@@ -365,7 +368,7 @@ impl TxPool {
 
         let age_micros = u64::try_from(self.created_at.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.last_executable_at_micros.store(age_micros, Relaxed);
-        if !self.has_work.load(Relaxed) {
+        if !self.last_poll_found_transaction.load(Relaxed) {
             self.work_notification.notify_one();
         }
     }
@@ -420,7 +423,7 @@ impl TxPool {
             return false;
         };
         tracing::info!(%hash, sender = %interruption.sender, nonce = interruption.nonce, "a transaction is too slow for an ordinary block; it gets one of its own");
-        self.counters.marked_heavy.inc();
+        self.counters.first_time_interrupted_txs.inc();
         if let Some(journal) = &self.journal {
             journal.push_interrupted(interruption);
         }
@@ -519,7 +522,8 @@ impl TxPool {
         let pool = self.pool.lock();
         let found = pool.work(base_fee);
         // Store the flag under the lock, so that the thread that adds the next transaction sees it.
-        self.has_work.store(found == PoolWork::Ordinary, Relaxed);
+        self.last_poll_found_transaction
+            .store(found == PoolWork::Ordinary, Relaxed);
         found
     }
 

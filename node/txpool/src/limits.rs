@@ -17,7 +17,7 @@ pub struct TxPoolLimits {
     pub max_bytes: usize,
     /// Extra memory, in bytes. Within it, `max_transactions` and `max_bytes` grow in proportion to a gas
     /// limit above the default.
-    pub max_growth_bytes: usize,
+    pub max_gas_scaled_extra_bytes: usize,
     /// The number of transactions of one sender. More are refused, except those that the sender's
     /// queued transactions wait for.
     pub max_per_sender: usize,
@@ -33,7 +33,7 @@ const CLIENT_PLACES_DIVISOR: usize = 4;
 impl TxPoolLimits {
     /// Returns the pool's memory at the highest gas limit, bytes.
     pub(crate) const fn max_grown_bytes(&self) -> usize {
-        self.max_bytes + self.max_growth_bytes
+        self.max_bytes + self.max_gas_scaled_extra_bytes
     }
 
     /// Returns the bounds at a gas limit.
@@ -46,7 +46,7 @@ impl TxPoolLimits {
         Self {
             max_transactions: scale(self.max_transactions),
             max_bytes: scale(self.max_bytes),
-            max_growth_bytes: 0,
+            max_gas_scaled_extra_bytes: 0,
             ..self
         }
     }
@@ -63,7 +63,7 @@ impl Default for TxPoolLimits {
         Self {
             max_transactions: 16_384,
             max_bytes: 24 << 20,
-            max_growth_bytes: 0,
+            max_gas_scaled_extra_bytes: 0,
             max_per_sender: 2_048,
             max_nonce_gap: 2_048,
         }

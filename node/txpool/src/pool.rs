@@ -74,7 +74,7 @@ pub struct Pool {
     arrival_reached_by_blocks: u64,
     memory_bytes: usize,
     executable_count: usize,
-    by_hash: HashMap<B256, (Address, u64)>,
+    sender_and_nonce_by_hash: HashMap<B256, (Address, u64)>,
     senders: BTreeMap<Address, SenderQueue>,
     senders_by_best_tx: BTreeSet<SenderPriorityKey>,
     senders_by_eviction_order: BTreeSet<SenderEvictionKey>,
@@ -107,7 +107,7 @@ impl Pool {
             arrival_reached_by_blocks: 0,
             memory_bytes: 0,
             executable_count: 0,
-            by_hash: HashMap::new(),
+            sender_and_nonce_by_hash: HashMap::new(),
             senders: BTreeMap::new(),
             senders_by_best_tx: BTreeSet::new(),
             senders_by_eviction_order: BTreeSet::new(),
@@ -124,17 +124,17 @@ impl Pool {
 
     /// Returns the number of transactions in the pool.
     pub fn len(&self) -> usize {
-        self.by_hash.len()
+        self.sender_and_nonce_by_hash.len()
     }
 
     /// Returns whether the pool is empty.
     pub fn is_empty(&self) -> bool {
-        self.by_hash.is_empty()
+        self.sender_and_nonce_by_hash.is_empty()
     }
 
     /// Returns whether the transaction is in the pool.
     pub fn contains(&self, hash: &B256) -> bool {
-        self.by_hash.contains_key(hash)
+        self.sender_and_nonce_by_hash.contains_key(hash)
     }
 
     /// Returns whether the transaction is in the pool, was in one of the last blocks, or is set
@@ -151,7 +151,7 @@ impl Pool {
     }
 
     fn pooled(&self, hash: &B256) -> Option<&PooledTx> {
-        let (sender, nonce) = self.by_hash.get(hash)?;
+        let (sender, nonce) = self.sender_and_nonce_by_hash.get(hash)?;
         self.senders.get(sender)?.txs.get(nonce)
     }
 
@@ -196,7 +196,7 @@ impl Pool {
     /// Records that a client of this node has also sent a pooled transaction, so that this node
     /// resends it to leaders that miss it. Returns whether the transaction is in the pool.
     pub fn adopt(&mut self, hash: &B256) -> bool {
-        let Some(&(sender, nonce)) = self.by_hash.get(hash) else {
+        let Some(&(sender, nonce)) = self.sender_and_nonce_by_hash.get(hash) else {
             return false;
         };
         let queue = self.senders.get_mut(&sender);
@@ -252,7 +252,7 @@ impl Pool {
 
     /// Returns why a transaction waits for a block with this base fee; `None` if it is not here.
     pub fn wait_reason(&self, hash: &B256, base_fee: u64) -> Option<waiting::WaitReason> {
-        let (sender, _) = self.by_hash.get(hash)?;
+        let (sender, _) = self.sender_and_nonce_by_hash.get(hash)?;
         let mut reasons = waiting::reasons(self.senders.get(sender)?, &self.interrupted, base_fee);
         reasons.find_map(|(tx, reason)| (tx.hash() == *hash).then_some(reason))
     }
@@ -399,7 +399,7 @@ impl Pool {
         Ok(AddTransactionOutcome {
             is_executable: nonce < first_missing,
             replaced: replaced.map(|pooled| pooled.tx),
-            promoted,
+            promoted_to_executable: promoted,
             evicted,
         })
     }
@@ -490,7 +490,8 @@ impl Pool {
     fn put(&mut self, pooled: PooledTx, state: SenderState) {
         let sender = pooled.tx.sender();
         let nonce = pooled.tx.nonce();
-        self.by_hash.insert(pooled.tx.hash(), (sender, nonce));
+        self.sender_and_nonce_by_hash
+            .insert(pooled.tx.hash(), (sender, nonce));
         self.memory_bytes += estimated_memory(&pooled.tx);
 
         let queue = self.senders.entry(sender).or_insert_with(|| SenderQueue {
@@ -521,7 +522,7 @@ impl Pool {
             .total_max_cost_wei
             .saturating_sub(pooled.tx.max_cost());
         self.memory_bytes -= estimated_memory(&pooled.tx);
-        self.by_hash.remove(&pooled.tx.hash());
+        self.sender_and_nonce_by_hash.remove(&pooled.tx.hash());
 
         if remove_empty_queue || !queue.txs.is_empty() {
             self.reindex(sender);
@@ -537,7 +538,7 @@ impl Pool {
 
     /// Removes a transaction like [`Self::remove`], and records `reason` for its sender to query.
     pub(super) fn remove_because(&mut self, hash: &B256, reason: DropReason) -> Option<Tx> {
-        let (sender, nonce) = *self.by_hash.get(hash)?;
+        let (sender, nonce) = *self.sender_and_nonce_by_hash.get(hash)?;
         self.dropped.insert(*hash, reason);
         self.take(&sender, nonce, true).map(|pooled| pooled.tx)
     }
@@ -605,7 +606,7 @@ impl Pool {
         self.executable_count -= (queue.first_missing_nonce - queue.account.nonce) as usize;
         for (pooled, drop_reason) in queue.apply_state(state) {
             self.memory_bytes -= estimated_memory(&pooled.tx);
-            self.by_hash.remove(&pooled.tx.hash());
+            self.sender_and_nonce_by_hash.remove(&pooled.tx.hash());
             if let Some(reason) = drop_reason {
                 self.dropped.insert(pooled.tx.hash(), reason);
             }
@@ -661,7 +662,7 @@ impl Pool {
             let payable = self
                 .senders_by_best_tx
                 .iter()
-                .take_while(|head| head.price.0 >= 0);
+                .take_while(|head| head.effective_tip.0 >= 0);
             payable
                 .take(HEADS_CHECKED_AFTER_EMPTY_BLOCK)
                 .copied()
@@ -709,7 +710,7 @@ impl Pool {
     /// `None` when any will do.
     pub fn tip_to_beat(&self, base_fee: u64) -> Option<u128> {
         let room = self.room();
-        let cheapest = room.cheapest_price.filter(|_| !room.is_open());
+        let cheapest = room.lowest_evictable_tip.filter(|_| !room.is_open());
         // The index holds prices at its own base fee, so add the slack for this one.
         let admission = cheapest
             .and_then(|price| u128::try_from(price.saturating_add(self.slack(base_fee))).ok());
@@ -738,7 +739,7 @@ impl Pool {
     /// Applies the limit for senders of heavy transactions to the sender of this pooled
     /// transaction.
     pub fn limit_heavy_sender(&mut self, hash: &B256) {
-        if let Some(&(sender, nonce)) = self.by_hash.get(hash) {
+        if let Some(&(sender, nonce)) = self.sender_and_nonce_by_hash.get(hash) {
             self.heavy_senders.insert(sender, nonce);
         }
     }
@@ -787,7 +788,7 @@ impl Pool {
         hash: &B256,
         standing: InterruptionStatus,
     ) -> Option<InterruptedTransaction> {
-        let (sender, nonce) = *self.by_hash.get(hash)?;
+        let (sender, nonce) = *self.sender_and_nonce_by_hash.get(hash)?;
         let interruption = InterruptedTransaction {
             hash: *hash,
             sender,
@@ -895,7 +896,7 @@ impl Pool {
         let slack = self.slack(base_fee);
         let mut payable = self
             .heads_after(None, usize::MAX)
-            .take_while(|(head, _)| head.price.0.saturating_add(slack) >= 0)
+            .take_while(|(head, _)| head.effective_tip.0.saturating_add(slack) >= 0)
             .filter(|(_, pooled)| pooled.tx.effective_tip(base_fee).is_some())
             .peekable();
 

@@ -57,7 +57,7 @@ fn drop_reason(state: &SenderState, tx: &Tx) -> Option<DropReason> {
 /// Orders senders by their first executable transaction. The best sender sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SenderPriorityKey {
-    pub(super) price: Reverse<i128>,
+    pub(super) effective_tip: Reverse<i128>,
     pub(super) arrival_number: u64,
     pub(super) sender: Address,
 }
@@ -89,7 +89,7 @@ impl EvictionRank {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SenderEvictionKey {
     pub(super) rank: EvictionRank,
-    pub(super) price: i128,
+    pub(super) effective_tip: i128,
     pub(super) arrival_number: Reverse<u64>,
     pub(super) sender: Address,
 }
@@ -131,7 +131,7 @@ impl SenderQueue {
         self.txs
             .get(&self.account.nonce)
             .map(|pooled| SenderPriorityKey {
-                price: Reverse(price(&pooled.tx, base_fee)),
+                effective_tip: Reverse(price(&pooled.tx, base_fee)),
                 arrival_number: pooled.arrival_number,
                 sender,
             })
@@ -146,7 +146,7 @@ impl SenderQueue {
                     *nonce < self.first_missing_nonce,
                     pooled.is_from_own_client,
                 ),
-                price: price(&pooled.tx, base_fee),
+                effective_tip: price(&pooled.tx, base_fee),
                 arrival_number: Reverse(pooled.arrival_number),
                 sender,
             })

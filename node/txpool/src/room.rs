@@ -26,7 +26,7 @@ pub(super) struct PoolOccupancy {
     /// The number of executable transactions up to which clients need not outbid others.
     pub(super) client_tx_capacity: usize,
     /// The number of executable transactions at which each sender becomes limited to its share.
-    pub(super) fair_share_threshold: usize,
+    pub(super) fair_share_from_tx_count: usize,
     /// Executable transactions in the pool.
     pub(super) executable_count: usize,
     /// Transactions behind a missing nonce in the pool.
@@ -34,7 +34,7 @@ pub(super) struct PoolOccupancy {
     /// Senders in the pool.
     pub(super) sender_count: usize,
     /// The lowest price among the senders' last transactions that are executable.
-    pub(super) cheapest_price: Option<i128>,
+    pub(super) lowest_evictable_tip: Option<i128>,
     /// Base fee by which prices are compared.
     pub(super) base_fee: u64,
 }
@@ -48,7 +48,8 @@ impl PoolOccupancy {
     /// Returns whether a transaction offers more than the cheapest.
     pub(super) fn is_outbid_by(&self, fees: FeeCaps) -> bool {
         let price = price_of(fees, self.base_fee);
-        self.cheapest_price.is_none_or(|cheapest| cheapest < price)
+        self.lowest_evictable_tip
+            .is_none_or(|cheapest| cheapest < price)
     }
 
     /// Returns each sender's share of the places. One share stays free for the next sender.
@@ -81,7 +82,7 @@ impl PoolOccupancy {
         if is_behind_gap && self.queued_count >= self.client_tx_capacity {
             return Err(TxPoolError::Full);
         }
-        if self.executable_count < self.fair_share_threshold {
+        if self.executable_count < self.fair_share_from_tx_count {
             return Ok(());
         }
 

@@ -33,7 +33,7 @@ pub(super) fn limits(max_count: usize) -> TxPoolLimits {
     TxPoolLimits {
         max_transactions: max_count,
         max_bytes: 1 << 20,
-        max_growth_bytes: 0,
+        max_gas_scaled_extra_bytes: 0,
         max_per_sender: 8,
         max_nonce_gap: 10,
     }
@@ -158,7 +158,7 @@ fn a_replacement_must_raise_fee_cap_and_tip_by_ten_percent() {
             Ok(added) => {
                 assert!(taken && added.is_executable, "{fee_cap} {tip}");
                 assert_eq!(added.replaced, Some(old));
-                assert_eq!(added.promoted, [new]);
+                assert_eq!(added.promoted_to_executable, [new]);
             }
             Err(error) => {
                 assert!(!taken, "{fee_cap} {tip}: {error}");
@@ -191,7 +191,7 @@ fn transactions_behind_a_nonce_gap_are_not_executable_until_it_is_filled() {
     let mut new = pool.subscribe_new();
     for nonce in [2, 1, 4] {
         let added = add(&pool, &tx(0, nonce, 9 * GWEI, GWEI)).unwrap();
-        assert!(!added.is_executable && added.promoted.is_empty());
+        assert!(!added.is_executable && added.promoted_to_executable.is_empty());
     }
     assert_eq!(pool.work(BASE_FEE), PoolWork::None);
     assert_eq!(pool.pending_nonce(&signer(0).address()), None);
@@ -199,7 +199,7 @@ fn transactions_behind_a_nonce_gap_are_not_executable_until_it_is_filled() {
     let added = add(&pool, &tx(0, 0, 9 * GWEI, GWEI)).unwrap();
     assert_eq!(
         added
-            .promoted
+            .promoted_to_executable
             .iter()
             .map(|tx| tx.nonce())
             .collect::<Vec<_>>(),
@@ -300,7 +300,7 @@ fn a_full_pool_admits_a_transaction_that_closes_a_nonce_gap() {
     pool.check_room(closing.raw(), None).unwrap();
     let local = |tx: &Tx| pool.add(tx.clone(), TxOrigin::Local, rich(0));
     assert_eq!(local(&other), Err(TxPoolError::Full));
-    assert_eq!(local(&closing).unwrap().promoted.len(), 2);
+    assert_eq!(local(&closing).unwrap().promoted_to_executable.len(), 2);
     assert_eq!(pool.check_room(other.raw(), None), Err(TxPoolError::Full));
 }
 

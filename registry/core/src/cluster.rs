@@ -30,15 +30,15 @@ pub struct Cluster {
     /// The current or last upgrade.
     pub upgrades: Upgrades,
     /// The desired number of observers.
-    pub scaling: ObserverScaling,
+    pub observer_scaling: ObserverScaling,
     /// Which nodes are kept as spares, and which spares have stalled.
     pub(crate) spares: Spares,
     /// The data of removed nodes that is still on disk.
-    pub(crate) retention: DataRetention,
+    pub(crate) removed_node_data_retention: DataRetention,
     /// How far back the chain's blocks are meant to be available.
     pub(crate) history_floor: HistoryFloorState,
     /// The restoration of missing blocks, and the losses that were accepted.
-    pub(crate) restoration: BlockRestoration,
+    pub(crate) block_restoration: BlockRestoration,
     /// The newest verified backups.
     pub(crate) backups: Backups,
     /// How far the backup archive is behind the chain.
@@ -65,13 +65,13 @@ impl Cluster {
                 stored.upgrade.take(),
                 stored.configured_node_releases.take(),
             ),
-            scaling: ObserverScaling::restored(
-                stored.requested_observers,
+            observer_scaling: ObserverScaling::restored(
+                stored.requested_observer_count,
                 managed_observers,
                 &rules.observers,
             ),
             spares: Spares::default(),
-            retention: DataRetention::restored(
+            removed_node_data_retention: DataRetention::restored(
                 take(&mut stored.removed_nodes_kept_data).into_values(),
                 rules.replaced_validator_data_ttl,
                 wall_ms,
@@ -80,7 +80,7 @@ impl Cluster {
                 stored.block_retention_floor.take(),
                 stored.nodes.values(),
             ),
-            restoration: BlockRestoration::restored(take(&mut stored.accepted_block_loss)),
+            block_restoration: BlockRestoration::restored(take(&mut stored.accepted_block_loss)),
             backups: Backups::restored(take(&mut stored.newest_backups)),
             archive_lag: ArchiveLag::default(),
             kernel: KernelState::restored(stored, rules, wall_ms)?,
@@ -93,16 +93,21 @@ impl Cluster {
     /// Copies the features' current requests into the kernel, which cannot read the features. This
     /// must be called after each change of a feature, or the kernel would act on stale requests.
     pub(crate) fn publish_feature_requests(&mut self) {
-        self.kernel.feature_requests = FeaturePlannerRequests {
+        self.kernel.planner_requests_from_features = FeaturePlannerRequests {
             zone_cordon: self.maintenance.cordon_request(),
             restarting_instance: self
                 .upgrades
                 .last()
-                .and_then(|upgrade| upgrade.turn.clone()),
+                .and_then(|upgrade| upgrade.node_being_upgraded.clone()),
             restart_protected_until: self.upgrades.excused(),
             spares: self.spares.kept().to_vec(),
             stalled_spares: self.spares.stalled().cloned().collect(),
-            removed_instances_with_data: self.retention.all().keys().cloned().collect(),
+            removed_instances_with_data: self
+                .removed_node_data_retention
+                .all()
+                .keys()
+                .cloned()
+                .collect(),
         };
     }
 }

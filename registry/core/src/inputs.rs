@@ -73,10 +73,10 @@ pub struct RegistryCore {
     settings: CoreSettings,
     cluster: Cluster,
     recovery: Recovery,
-    registry_start: StoredRegistryStart,
+    registry_start_record: StoredRegistryStart,
     next_event_number: u64,
     next_stream_number: u64,
-    listing_memory: RuntimeListingMemory,
+    runtime_listing_memory: RuntimeListingMemory,
     /// Fault of the runtime, if there is one.
     runtime_fault: Option<Notice>,
     /// Why the authority's signer is unavailable, if it is.
@@ -110,7 +110,7 @@ impl RegistryCore {
 
         // Fill in what a new store lacks.
         if stored.authority_key.is_none() {
-            let key = settings.authority.public();
+            let key = settings.authority_signer.public();
             effects.push(Effect::Persist(StoreWrite::Authority(key)));
         }
         if stored.join_token.is_none() {
@@ -128,18 +128,18 @@ impl RegistryCore {
 
         let recovery = Recovery::new(stored.recovery(), settings.rules.timings);
         let mut cluster = Cluster::restored(stored, &settings.rules, at.wall_ms)?;
-        cluster.kernel.genesis_validator_keys = settings.genesis.validator_keys();
+        cluster.kernel.genesis_validator_keys = settings.genesis_template.validator_keys();
         cluster.kernel.authority_generation =
-            Appointment::generation_of(settings.appointment.as_deref());
+            Appointment::generation_of(settings.authority_appointment.as_deref());
 
         let mut core = Self {
-            listing_memory: RuntimeListingMemory::new(&cluster.kernel),
+            runtime_listing_memory: RuntimeListingMemory::new(&cluster.kernel),
             incident_monitor: IncidentMonitor::restored(&cluster.kernel, &[]),
             cluster,
             recovery,
             settings,
             next_event_number: (start.start_number << NUMBERS_PER_START_BITS) + 1,
-            registry_start: start,
+            registry_start_record: start,
             next_stream_number: 1,
             runtime_fault: None,
             signing_fault: None,
@@ -171,7 +171,7 @@ impl RegistryCore {
         self.cluster
             .kernel
             .chain_progress
-            .restore_from_events(events, self.registry_start.at_ms);
+            .restore_from_events(events, self.registry_start_record.started_at_ms);
 
         if let Some(newest) = events.last() {
             self.skip_event_ids_up_to(newest.id);
@@ -181,7 +181,7 @@ impl RegistryCore {
     /// Numbers new events above a stored one. A restored store repeats the number of the lost
     /// start, and a reader that has seen that start's events would miss any with lower IDs.
     pub fn skip_event_ids_up_to(&mut self, stored_id: u64) {
-        if stored_id >> NUMBERS_PER_START_BITS == self.registry_start.start_number {
+        if stored_id >> NUMBERS_PER_START_BITS == self.registry_start_record.start_number {
             self.next_event_number = self.next_event_number.max(stored_id + 1);
         }
     }
@@ -268,7 +268,7 @@ impl RegistryCore {
 
     /// Returns the authority's public key.
     pub fn authority_key(&self) -> PublicKey {
-        self.settings.authority.public()
+        self.settings.authority_signer.public()
     }
 
     /// Returns this start of the registry, which takes the lease.
@@ -301,7 +301,7 @@ impl RegistryCore {
 
     /// Announces what an input or the passing of time has changed, and schedules the next wake-up.
     fn review(&mut self, out: &mut EffectCollector) {
-        let now = out.input_time.now;
+        let now = out.input_time.monotonic_now;
 
         // Before the genesis an archive has nothing to lag behind.
         let state = &self.cluster.kernel;
@@ -326,7 +326,7 @@ impl RegistryCore {
     /// Returns the event that announces this start.
     fn start_event(&self) -> ClusterEvent {
         let state = &self.cluster.kernel;
-        let registry_start_counter = self.registry_start.start_number;
+        let registry_start_counter = self.registry_start_record.start_number;
         let registered_nodes = state.nodes.all().len();
 
         match (state.membership.chain(), state.membership.foreign_genesis()) {
@@ -341,7 +341,7 @@ impl RegistryCore {
             },
             (None, None) => ClusterEvent::StartedForming {
                 registry_start_counter,
-                required_genesis_validators: state.rules.genesis_nodes,
+                required_genesis_validators: state.rules.genesis_node_count,
                 registered_nodes,
             },
         }

@@ -51,7 +51,7 @@ pub(crate) struct OperatorHandler<'a> {
 
 impl OperatorHandler<'_> {
     fn plan(&mut self) -> Plan {
-        let now = self.effects.input_time.now;
+        let now = self.effects.input_time.monotonic_now;
         let fence = fences::fence(&self.cluster.kernel, self.recovery, now);
         planning::plan(self.cluster, now, fence)
     }
@@ -90,8 +90,8 @@ impl OperatorHandler<'_> {
             code: decision.code().to_owned(),
             data: decision.data(),
             message: decision.to_string(),
-            target_nodes: self.cluster.kernel.membership.target_validators(),
-            voting_nodes: chain.map_or(0, |chain| chain.validators.len()),
+            target_validator_count: self.cluster.kernel.membership.target_validators(),
+            voting_node_count: chain.map_or(0, |chain| chain.validators_in_force.len()),
             planned_work: plan.status_notices(),
         }
     }
@@ -103,7 +103,7 @@ impl OperatorHandler<'_> {
             return Err(CallRefusal::StillForming.into());
         };
         // On a chain with owners, the number of seats changes only by a proposal to the owners.
-        if chain.validators.ownership().is_some() {
+        if chain.validators_in_force.ownership().is_some() {
             return Err(CallRefusal::from(OwnershipCallRefusal::Owned).into());
         }
         let min = kernel.rules.min_validators;
@@ -117,7 +117,7 @@ impl OperatorHandler<'_> {
             .into());
         }
 
-        let current_validators = chain.validators.len();
+        let current_validators = chain.validators_in_force.len();
         let delay_s = chain.genesis_document.axolotl().change_delay().as_secs();
         let stored_target = StoredValidatorTarget {
             requested_validators: target,
@@ -126,7 +126,7 @@ impl OperatorHandler<'_> {
         kernel.membership.set_target(stored_target, self.effects);
 
         // The set does not grow while a validator is down, so the response names those that are.
-        let observed = snapshot::observe(kernel, self.effects.input_time.now, None);
+        let observed = snapshot::observe(kernel, self.effects.input_time.monotonic_now, None);
         let non_voting_validators = observed
             .seats
             .iter()
@@ -188,7 +188,7 @@ impl OperatorHandler<'_> {
         label: &NodeId,
         how: DepartureKind,
     ) -> Result<AcceptedChangeResponse, CallError> {
-        let now = self.effects.input_time.now;
+        let now = self.effects.input_time.monotonic_now;
         let kernel = &self.cluster.kernel;
         let observed = snapshot::observe(kernel, now, None);
 
@@ -246,10 +246,10 @@ impl OperatorHandler<'_> {
     fn find_managed(&self, label: &NodeId) -> Result<Option<&ManagedNode>, CallRefusal> {
         let kernel = &self.cluster.kernel;
         if let Some(node) = kernel.nodes.all().get(label) {
-            return Ok(kernel.fleet.managed_of(&node.record));
+            return Ok(kernel.managed_nodes.managed_of(&node.record));
         }
 
-        match kernel.fleet.managed().get(label) {
+        match kernel.managed_nodes.managed().get(label) {
             Some(unregistered) => Ok(Some(unregistered)),
             None => Err(CallRefusal::NoSuchNode {
                 node: label.clone(),
@@ -260,7 +260,7 @@ impl OperatorHandler<'_> {
     /// Has the reconciler start a node that was stopped or drained, or that is in its back-off.
     pub(crate) fn start(&mut self, label: &NodeId) -> Result<AcceptedChangeResponse, CallError> {
         let node = label.clone();
-        let now = self.effects.input_time.now;
+        let now = self.effects.input_time.monotonic_now;
 
         let is_startable = |managed: &&ManagedNode| {
             matches!(
@@ -290,10 +290,10 @@ impl OperatorHandler<'_> {
             };
             kernel.nodes.put(record, self.effects);
         }
-        kernel.fleet.revive(&instance_label, self.effects);
+        kernel.managed_nodes.revive(&instance_label, self.effects);
 
         // The operator may be starting several nodes one by one, so replace none for a moment.
-        kernel.fleet.extend_grace_period(now, START_GRACE);
+        kernel.managed_nodes.extend_grace_period(now, START_GRACE);
         Ok(self.announce_decision(&ClusterEvent::StartRequested { node }))
     }
 
@@ -309,7 +309,7 @@ impl OperatorHandler<'_> {
             fences::fence(kernel, self.recovery, now)
         };
         fence.or(kernel
-            .fleet
+            .managed_nodes
             .is_shut_down()
             .then_some(RegistryFenceReason::ShuttingDown))
     }
@@ -381,7 +381,7 @@ impl OperatorHandler<'_> {
         }
 
         let record = NodeRecord {
-            approval,
+            seat_approval: approval,
             requested_departure,
             ..node.record.clone()
         };
@@ -408,7 +408,7 @@ impl OperatorHandler<'_> {
         let node = record.label.clone();
 
         let node_state = kernel
-            .liveness_verdicts(self.effects.input_time.now)
+            .liveness_verdicts(self.effects.input_time.monotonic_now)
             .get(&node)
             .map(|verdict| verdict.state);
         let is_running = matches!(
@@ -434,7 +434,7 @@ impl OperatorHandler<'_> {
         // must stay approvable, because an approval is how the operator lifts that bar.
         let is_tombstone =
             node_state.is_none() && record.requested_departure == Some(DepartureKind::Delete);
-        if is_tombstone && record.approval != SeatApproval::Revoked {
+        if is_tombstone && record.seat_approval != SeatApproval::Revoked {
             return Err(CallRefusal::NoSuchNode { node });
         }
         Ok(())
@@ -447,9 +447,15 @@ impl OperatorHandler<'_> {
         label: &NodeId,
         force: bool,
     ) -> Result<AcceptedChangeResponse, CallError> {
-        let released_data =
-            expiry::release(self.cluster, label, force, self.effects.input_time.now)?;
-        self.cluster.retention.keep(released_data, self.effects);
+        let released_data = expiry::release(
+            self.cluster,
+            label,
+            force,
+            self.effects.input_time.monotonic_now,
+        )?;
+        self.cluster
+            .removed_node_data_retention
+            .keep(released_data, self.effects);
 
         let node = label.clone();
         Ok(self.announce_decision(&ClusterEvent::Data(KeptDataEvent::DataReleased { node })))
@@ -458,7 +464,7 @@ impl OperatorHandler<'_> {
     /// Has the reconciler stop all managed nodes, and start none until the registry restarts.
     /// Returns the decision, which lists the nodes in the order in which they will be stopped.
     pub(crate) fn shut_down(&mut self) -> Notice {
-        self.cluster.kernel.fleet.shut_down(self.effects);
+        self.cluster.kernel.managed_nodes.shut_down(self.effects);
         self.effects.push(Effect::Replan);
 
         let stopping = self

@@ -47,11 +47,11 @@ pub(crate) struct PlanInput {
     /// Seats, candidates, instances and inhibitors, as the kernel observes them.
     pub(crate) observed_cluster: ObservedCluster,
     /// Removed nodes whose data is still on disk.
-    pub(crate) retained_data: Vec<KeptInstance>,
+    pub(crate) removed_nodes_with_data: Vec<KeptInstance>,
     /// The observers that the registry has started, and their desired number.
     pub(crate) observers: ObserverFleet,
     /// The upgrade in progress.
-    pub(crate) rollout: Option<Rollout>,
+    pub(crate) upgrade_rollout: Option<Rollout>,
     /// What limits the addition of spares.
     pub(crate) spare_limits: SpareLimits,
 }
@@ -68,15 +68,15 @@ pub(crate) fn observe(
     // A node that the operator has removed is not stopped while other nodes still fetch its blocks
     // or its pending transactions.
     let is_needed = |label: &mut NodeId| history::is_needed(&cluster.kernel, label, &verdicts);
-    kernel.nodes_serving_history = kernel
+    kernel.removed_nodes_serving_history = kernel
         .operator_removed_nodes
         .extract_if(.., is_needed)
         .collect();
 
     PlanInput {
-        retained_data: expiry::kept_instances(cluster, &verdicts, now),
+        removed_nodes_with_data: expiry::kept_instances(cluster, &verdicts, now),
         observers: load::observers(cluster, &verdicts),
-        rollout: rollout::rollout(cluster, now),
+        upgrade_rollout: rollout::rollout(cluster, now),
         spare_limits: spare_reports::limits(cluster, &kernel.seats, &verdicts, now),
         observed_cluster: kernel,
     }
@@ -125,9 +125,9 @@ fn track_surplus(
         !history::is_needed(&cluster.kernel, label, &verdicts)
             && !cluster.maintenance.expects_back(label)
     });
-    cluster.kernel.fleet.set_surplus(surplus, now);
+    cluster.kernel.managed_nodes.set_surplus(surplus, now);
 
-    let surplus_since = cluster.kernel.fleet.surplus();
+    let surplus_since = cluster.kernel.managed_nodes.surplus();
     for candidate in &mut observed.candidates {
         candidate.not_needed_since = surplus_since.get(&candidate.label).copied();
     }
@@ -136,12 +136,12 @@ fn track_surplus(
 /// Returns the plan, as a pure function of the desired and the observed state.
 pub(crate) fn decide(desired: &DesiredCluster, input: &PlanInput, now: Now) -> Plan {
     let observed = &input.observed_cluster;
-    let rollout = input.rollout.as_ref();
+    let rollout = input.upgrade_rollout.as_ref();
     let permits = &OperationPermits::of(desired, observed, now);
     let view = PlanContext {
         desired,
         observed,
-        permits,
+        operation_permits: permits,
         planned_restart: rollout.and_then(Rollout::restart),
         now,
     };
@@ -172,7 +172,7 @@ pub(crate) fn decide(desired: &DesiredCluster, input: &PlanInput, now: Now) -> P
 
         if view.check_permit(AutomaticOperation::Remove, &mut plan) {
             planner::remove_unwanted_instances(view, &mut plan);
-            expiry::plan(&input.retained_data, now, &mut plan);
+            expiry::plan(&input.removed_nodes_with_data, now, &mut plan);
             planner::remove_surplus_candidates(view, &mut plan);
         }
 

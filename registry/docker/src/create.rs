@@ -48,7 +48,7 @@ const STORE_ID_SUFFIX_LEN: usize = 8;
 impl DockerRuntimeState {
     /// Starts a node: in its existing container, or in a new one.
     pub(super) async fn spawn(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeFault> {
-        let _creation_guard = self.creation_lock.lock().await;
+        let _creation_guard = self.container_creation_lock.lock().await;
         let containers = self.inspected_containers(&spec.node).await?;
         if let Some(running) = containers
             .iter()
@@ -204,7 +204,11 @@ impl DockerRuntimeState {
         let name = match inspected {
             // A volume of this name holds the data of another chain, whose node may still need it.
             Ok(_) => {
-                let store: String = options.store_id.chars().take(STORE_ID_SUFFIX_LEN).collect();
+                let store: String = options
+                    .registry_store_id
+                    .chars()
+                    .take(STORE_ID_SUFFIX_LEN)
+                    .collect();
                 format!("{short_name}_{store}")
             }
             Err(error) if error.is_missing() => short_name,
@@ -228,7 +232,7 @@ impl DockerRuntimeState {
         [
             (NETWORK_LABEL, options.network.clone()),
             (NODE_LABEL, node.to_string()),
-            (STORE_LABEL, options.store_id.clone()),
+            (STORE_LABEL, options.registry_store_id.clone()),
         ]
         .map(|(name, value)| (name.to_owned(), value))
         .into()
@@ -365,7 +369,7 @@ impl DockerRuntimeState {
         // Point the settings that name files to the copies in the node's volume.
         environment.extend(options.node_files.iter().map(|file| {
             (
-                file.variable_name.clone(),
+                file.environment_variable_name.clone(),
                 format!("{DATA_DIR}/{}", file.name()),
             )
         }));
@@ -424,7 +428,7 @@ impl DockerRuntimeState {
                 cap_drop: Some(vec!["ALL".to_owned()]),
                 security_opt: Some(vec!["no-new-privileges:true".to_owned()]),
                 memory: Some(memory),
-                nano_cpus: options.cpu_limit.map(|cpus| (cpus * 1e9) as i64),
+                nano_cpus: options.cpu_limit_cores.map(|cpus| (cpus * 1e9) as i64),
                 // This limit covers memory plus swap, so the same value allows no swap.
                 memory_swap: Some(memory),
                 pids_limit: Some(MAX_PIDS),

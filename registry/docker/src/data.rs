@@ -43,15 +43,16 @@ impl DockerRuntimeState {
     }
 
     fn is_own(&self, volume: &Volume) -> bool {
-        DockerLabels::new(&volume.labels, &self.options.store_id).origin()
+        DockerLabels::new(&volume.labels, &self.options.registry_store_id).origin()
             == InstanceOrigin::Registry
     }
 
     /// Returns the nodes for which any registry of this network made a volume.
     pub(super) async fn nodes_with_volume(&self) -> Result<BTreeSet<NodeId>, EngineError> {
         let volumes = self.volumes(NODE_LABEL.to_owned()).await?;
-        let node =
-            |volume: &Volume| DockerLabels::new(&volume.labels, &self.options.store_id).node();
+        let node = |volume: &Volume| {
+            DockerLabels::new(&volume.labels, &self.options.registry_store_id).node()
+        };
         Ok(volumes.iter().filter_map(node).collect())
     }
 

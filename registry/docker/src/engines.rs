@@ -35,7 +35,7 @@ struct KnownContainers {
     /// The result of the last listing or, before the first, what the registry's store recorded.
     last_listing: Vec<ListedInstance>,
     /// The ids of the containers that were to be stopped while the engine did not answer.
-    deferred_stop_ids: BTreeSet<String>,
+    container_ids_awaiting_stop: BTreeSet<String>,
     has_last_listing_failed: bool,
 }
 
@@ -271,7 +271,11 @@ impl MachineEngine {
     async fn start(&self, spec: &SpawnSpec) -> Result<Instance, RuntimeError> {
         // Carry out deferred stops first, which a listing does. Otherwise an old container, which
         // may run another release, would be mistaken for the node being started.
-        let has_deferred_stops = !self.known_containers.lock().deferred_stop_ids.is_empty();
+        let has_deferred_stops = !self
+            .known_containers
+            .lock()
+            .container_ids_awaiting_stop
+            .is_empty();
         if has_deferred_stops {
             self.list().await?;
         }
@@ -341,7 +345,7 @@ impl MachineEngine {
                 .iter()
                 .any(|listed| listed.instance.runtime_handle == *container_id)
         };
-        known.deferred_stop_ids.retain(is_listed);
+        known.container_ids_awaiting_stop.retain(is_listed);
         known.last_listing.clone_from(&instances);
         drop(known);
         Ok(instances)
@@ -354,7 +358,7 @@ impl MachineEngine {
         if !self
             .known_containers
             .lock()
-            .deferred_stop_ids
+            .container_ids_awaiting_stop
             .contains(container_id)
         {
             return;
@@ -366,7 +370,7 @@ impl MachineEngine {
         }
         self.known_containers
             .lock()
-            .deferred_stop_ids
+            .container_ids_awaiting_stop
             .remove(container_id);
         listed.exit = Some(InstanceExit::Clean);
     }
@@ -381,9 +385,9 @@ impl MachineEngine {
         known
             .last_listing
             .retain(|listed| listed.instance.runtime_handle != instance.runtime_handle);
-        if known.deferred_stop_ids.len() < MAX_DEFERRED_STOPS {
+        if known.container_ids_awaiting_stop.len() < MAX_DEFERRED_STOPS {
             known
-                .deferred_stop_ids
+                .container_ids_awaiting_stop
                 .insert(instance.runtime_handle.clone());
         }
     }

@@ -94,7 +94,7 @@ pub struct DockerOptions {
     /// Prefix of the names of containers, and of volumes after `axolotl_`.
     pub name_prefix: String,
     /// Random id of the registry's store, which marks the containers and volumes that it created.
-    pub store_id: String,
+    pub registry_store_id: String,
     /// URL at which containers reach this registry.
     pub registry_url: String,
     /// First host port for libp2p.
@@ -104,7 +104,7 @@ pub struct DockerOptions {
     /// Memory limit of a container, in bytes.
     pub memory_limit_bytes: u64,
     /// CPU limit of a container.
-    pub cpu_limit: Option<f64>,
+    pub cpu_limit_cores: Option<f64>,
     /// Additional environment variables of nodes.
     pub extra_node_environment: Vec<(String, String)>,
     /// Files that the nodes' settings refer to. Each container gets copies in its volume.
@@ -125,11 +125,11 @@ struct DockerRuntimeState {
     exit_tracker: Mutex<ContainerExitTracker>,
     /// The ids of the containers that got their tokens from this process.
     containers_with_token: Mutex<BTreeSet<String>>,
-    token_retries: NodeFailureCounts,
+    token_delivery_failures: NodeFailureCounts,
     /// Held while a container is created, because concurrent creations would choose the same ports.
-    creation_lock: tokio::sync::Mutex<()>,
+    container_creation_lock: tokio::sync::Mutex<()>,
     /// Whether this process has determined the image that nodes run.
-    has_chosen_image: AtomicBool,
+    has_chosen_node_image: AtomicBool,
     /// Whether the watcher has lost its connection to the engine and has not reconnected yet.
     is_event_stream_broken: AtomicBool,
 }
@@ -153,9 +153,9 @@ impl DockerRuntime {
             options,
             exit_tracker: Mutex::default(),
             containers_with_token: Mutex::default(),
-            token_retries: NodeFailureCounts::default(),
-            creation_lock: tokio::sync::Mutex::default(),
-            has_chosen_image: AtomicBool::new(false),
+            token_delivery_failures: NodeFailureCounts::default(),
+            container_creation_lock: tokio::sync::Mutex::default(),
+            has_chosen_node_image: AtomicBool::new(false),
             is_event_stream_broken: AtomicBool::new(false),
         });
 
@@ -187,7 +187,9 @@ impl DockerRuntimeState {
 
         let mut containers: Vec<NodeContainer> = listed
             .into_iter()
-            .filter_map(|summary| NodeContainer::from_summary(summary, &self.options.store_id))
+            .filter_map(|summary| {
+                NodeContainer::from_summary(summary, &self.options.registry_store_id)
+            })
             .map(|container| container.on_machine(self.options.machine.as_ref()))
             .collect();
 
@@ -249,8 +251,9 @@ impl DockerRuntimeState {
 
         // Choose the nodes' image when the registry first starts, not when a replacement is needed.
         // If the image is missing, the first spawn reports the error.
-        if !self.has_chosen_image.load(Ordering::Relaxed) && self.wanted_image().await.is_ok() {
-            self.has_chosen_image.store(true, Ordering::Relaxed);
+        if !self.has_chosen_node_image.load(Ordering::Relaxed) && self.wanted_image().await.is_ok()
+        {
+            self.has_chosen_node_image.store(true, Ordering::Relaxed);
         }
 
         let exit_tracker = self.exit_tracker.lock();

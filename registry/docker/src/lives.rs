@@ -41,7 +41,7 @@ pub(super) enum ContainerLifecycleEvent {
 #[derive(Debug, Default)]
 pub(super) struct ContainerExitTracker {
     /// When a signal that ends a node was sent, in nanoseconds since 1970.
-    signalled_at_ns: BTreeMap<String, i64>,
+    stop_signal_sent_at_ns: BTreeMap<String, i64>,
     out_of_memory_ids: BTreeSet<String>,
     /// Containers that the registry kills, and whose exit must count as a crash.
     expected_crash_ids: BTreeSet<String>,
@@ -86,8 +86,8 @@ impl ContainerExitTracker {
                 {
                     return None;
                 }
-                make_room(&mut self.signalled_at_ns, id);
-                self.signalled_at_ns.insert(id.to_owned(), time_ns);
+                make_room(&mut self.stop_signal_sent_at_ns, id);
+                self.stop_signal_sent_at_ns.insert(id.to_owned(), time_ns);
                 Some(ContainerLifecycleEvent::Signalled)
             }
             "oom" => {
@@ -97,7 +97,7 @@ impl ContainerExitTracker {
             "die" => {
                 let window_ns = SIGNAL_ATTRIBUTION_WINDOW.as_nanos() as i64;
                 let was_signalled = self
-                    .signalled_at_ns
+                    .stop_signal_sent_at_ns
                     .remove(id)
                     .is_some_and(|signalled_at| time_ns.saturating_sub(signalled_at) <= window_ns);
                 let is_deliberate = was_signalled && !self.expected_crash_ids.remove(id);
@@ -125,7 +125,7 @@ impl ContainerExitTracker {
     }
 
     fn forget(&mut self, id: &str) {
-        self.signalled_at_ns.remove(id);
+        self.stop_signal_sent_at_ns.remove(id);
         self.expected_crash_ids.remove(id);
         self.out_of_memory_ids.remove(id);
         self.exits_by_container_id.remove(id);
@@ -301,7 +301,7 @@ mod tests {
                 tracker.on_event(&format!("{i}"), action, &none, 0);
             }
         }
-        assert_eq!(tracker.signalled_at_ns.len(), MAX_REMEMBERED);
+        assert_eq!(tracker.stop_signal_sent_at_ns.len(), MAX_REMEMBERED);
         assert_eq!(tracker.out_of_memory_ids.len(), MAX_REMEMBERED);
         assert_eq!(tracker.exits_by_container_id.len(), MAX_REMEMBERED);
     }

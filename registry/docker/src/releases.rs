@@ -24,10 +24,11 @@ struct PinnedImage {
     id: String,
     tags: Vec<String>,
     /// Build time, microseconds since 1970.
-    built: i64,
+    #[serde(rename = "built")]
+    built_at_unix_micros: i64,
     /// The id of the substitute image that was last logged.
     #[serde(skip)]
-    substitute: Option<String>,
+    last_logged_substitute_id: Option<String>,
 }
 
 /// The images that upgrades have pinned.
@@ -86,7 +87,7 @@ impl PinnedImages {
         };
         for tag in known.tags {
             match engine.image(&tag).await? {
-                Some(image) if built_at_us(&image) >= known.built => {
+                Some(image) if built_at_us(&image) >= known.built_at_unix_micros => {
                     let substitute = image.id.unwrap_or_default();
                     self.log_substitution(id, &tag, &substitute);
                     return Ok(substitute);
@@ -125,8 +126,8 @@ impl PinnedImages {
             PinnedImage {
                 id: id.clone(),
                 tags,
-                built,
-                substitute: None,
+                built_at_unix_micros: built,
+                last_logged_substitute_id: None,
             },
         );
         records.truncate(MAX_RECORDS);
@@ -147,9 +148,9 @@ impl PinnedImages {
             .lock()
             .iter_mut()
             .find(|record| record.id == id)
-            && record.substitute.as_deref() != Some(substitute)
+            && record.last_logged_substitute_id.as_deref() != Some(substitute)
         {
-            record.substitute = Some(substitute.to_owned());
+            record.last_logged_substitute_id = Some(substitute.to_owned());
             tracing::warn!(
                 pinned = id,
                 substitute,

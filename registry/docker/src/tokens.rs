@@ -103,7 +103,7 @@ impl DockerRuntimeState {
         }
 
         let result = self.install_token(id, node).await;
-        if let Some(error) = self.token_retries.record_attempt(node, &result) {
+        if let Some(error) = self.token_delivery_failures.record_attempt(node, &result) {
             tracing::warn!(%node, %error, "{node} got no token: it cannot join if it is new; retrying");
         }
     }

@@ -193,7 +193,7 @@ impl DockerEventWatcher {
         let time_ns = event.time_nano.unwrap_or(0);
         let actor = event.actor.unwrap_or_default();
         let attributes = actor.attributes.unwrap_or_default();
-        let labels = DockerLabels::new(&attributes, &self.runtime_state.options.store_id);
+        let labels = DockerLabels::new(&attributes, &self.runtime_state.options.registry_store_id);
         let (Some(id), Some(action), Some(node)) = (actor.id, event.action, labels.node()) else {
             return;
         };

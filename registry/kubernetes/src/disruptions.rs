@@ -31,7 +31,7 @@ pub struct DisruptionBudgetWriter {
 /// A write of the budget that the API server accepted.
 #[derive(Clone, Copy)]
 struct AcceptedBudgetWrite {
-    min_available: usize,
+    min_available_validators: usize,
     accepted_at: Instant,
 }
 
@@ -70,18 +70,20 @@ impl KubernetesRuntimeState {
         wanted: &DisruptionBudget,
         last_write: &mut Option<AcceptedBudgetWrite>,
     ) -> Result<BTreeSet<NodeId>, KubernetesApiError> {
-        let min_available = wanted.min_available;
+        let min_available = wanted.min_available_validators;
         let recent_write =
             last_write.filter(|write| write.accepted_at.elapsed() < REFRESH_INTERVAL);
-        let is_lowered = recent_write.is_some_and(|write| min_available < write.min_available);
-        let is_write_due = recent_write.is_none_or(|write| min_available != write.min_available);
+        let is_lowered =
+            recent_write.is_some_and(|write| min_available < write.min_available_validators);
+        let is_write_due =
+            recent_write.is_none_or(|write| min_available != write.min_available_validators);
 
         // The budget is raised before the roles change and lowered afterwards, so the stricter of
         // the two values applies in between.
         if is_write_due && !is_lowered {
             self.put_budget(min_available).await?;
             *last_write = Some(AcceptedBudgetWrite {
-                min_available,
+                min_available_validators: min_available,
                 accepted_at: Instant::now(),
             });
         }
@@ -109,7 +111,7 @@ impl KubernetesRuntimeState {
         if is_lowered {
             self.put_budget(min_available).await?;
             *last_write = Some(AcceptedBudgetWrite {
-                min_available,
+                min_available_validators: min_available,
                 accepted_at: Instant::now(),
             });
         }

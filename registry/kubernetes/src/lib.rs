@@ -119,9 +119,9 @@ pub struct KubernetesOptions {
     /// Access mode of volumes.
     pub volume_access_mode: String,
     /// Memory of a pod, such as `512Mi`.
-    pub pod_memory: String,
+    pub pod_memory_size: String,
     /// CPU limit of a pod.
-    pub cpu_limit: Option<f64>,
+    pub cpu_limit_cores: Option<f64>,
     /// Whether pods may have IPv6 addresses.
     pub may_use_ipv6: bool,
     /// Whether the cluster assigns the user and group ids of pods.
@@ -129,7 +129,7 @@ pub struct KubernetesOptions {
     /// Prefix of all names.
     pub name_prefix: String,
     /// Random id of the registry's store, which marks the objects that this registry created.
-    pub store_id: String,
+    pub registry_store_id: String,
     /// URL at which pods reach this registry.
     pub registry_url: String,
     /// Derives the token of each node.
@@ -222,7 +222,8 @@ impl KubernetesRuntimeState {
             .list(PODS, &self.options.pod_selector())
             .await?;
         let claims = self.claims().await?;
-        let mut instances = observe::instances(&pods.items, &claims, &self.options.store_id);
+        let mut instances =
+            observe::instances(&pods.items, &claims, &self.options.registry_store_id);
 
         self.read_zones(&pods.items).await;
         for instance in &mut instances {

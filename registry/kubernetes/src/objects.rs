@@ -109,7 +109,7 @@ impl KubernetesOptions {
 
     /// Returns the name of the ConfigMap that owns the pods.
     pub(super) fn owner_name(&self) -> String {
-        format!("axolotl-{}", self.store_id)
+        format!("axolotl-{}", self.registry_store_id)
     }
 
     /// Returns the name of the lease: one for each network, whatever the store.
@@ -139,7 +139,7 @@ impl KubernetesOptions {
     }
 
     fn labels(&self) -> Value {
-        json!({ NAME.0: NAME.1, NETWORK: self.network(), STORE: self.store_id })
+        json!({ NAME.0: NAME.1, NETWORK: self.network(), STORE: self.registry_store_id })
     }
 
     fn labels_of(&self, node: &NodeId) -> Value {
@@ -260,7 +260,7 @@ impl KubernetesOptions {
         .map(|(name, value)| (name.to_owned(), value));
         let file_settings = self.node_files.iter().map(|file| {
             let path = format!("{SECRET_DIR}/{}", file.name());
-            (file.variable_name.clone(), path)
+            (file.environment_variable_name.clone(), path)
         });
         let settings = runtime_settings
             .into_iter()
@@ -437,9 +437,9 @@ impl KubernetesOptions {
     /// Returns the specification that all kinds of pod start from: the settings that the
     /// `restricted` profile requires, one container, and the node's volume.
     fn base_pod_spec(&self, claim: &str) -> Value {
-        let mut limits = json!({ "memory": self.pod_memory });
+        let mut limits = json!({ "memory": self.pod_memory_size });
         let mut requested_millicpus = REQUESTED_MILLICPUS;
-        if let Some(cpus) = self.cpu_limit {
+        if let Some(cpus) = self.cpu_limit_cores {
             let max_millicpus = (cpus * 1e3) as u32;
             limits["cpu"] = json!(format!("{max_millicpus}m"));
             // No pod may request more than its limit.
@@ -469,7 +469,7 @@ impl KubernetesOptions {
                 "image": self.node_image,
                 "imagePullPolicy": "IfNotPresent",
                 "resources": {
-                    "requests": { "cpu": format!("{requested_millicpus}m"), "memory": self.pod_memory },
+                    "requests": { "cpu": format!("{requested_millicpus}m"), "memory": self.pod_memory_size },
                     "limits": limits,
                 },
                 "securityContext": {

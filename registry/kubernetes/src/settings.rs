@@ -41,13 +41,13 @@ impl KubernetesOptions {
     /// Returns the digest of the settings that only a new pod picks up. The image is not included,
     /// because upgrades take care of it.
     pub(super) fn digest(&self) -> String {
-        let cpus = self.cpu_limit.map(|cpus| cpus.to_string());
+        let cpus = self.cpu_limit_cores.map(|cpus| cpus.to_string());
         let pod_settings = [
             (
                 "KUBERNETES_POD_TEMPLATE_FILE",
                 self.pod_template.canonical(),
             ),
-            ("KUBERNETES_NODE_MEMORY", self.pod_memory.clone()),
+            ("KUBERNETES_NODE_MEMORY", self.pod_memory_size.clone()),
             ("NODE_CPUS", cpus.unwrap_or_default()),
         ];
         let mut settings = self.extra_node_environment.clone();

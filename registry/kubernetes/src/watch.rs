@@ -136,7 +136,7 @@ async fn watch(
             inner.pods_by_name.lock().insert(name, pod.clone())
         };
 
-        let store = &inner.options.store_id;
+        let store = &inner.options.registry_store_id;
         let mut news = observe::changes(before.as_ref(), &pod, store);
         for change in &mut news {
             if let RuntimeChange::Started(found) = change {

@@ -22,7 +22,7 @@ const ARCHIVE_NODE_SETTINGS: [(&str, &str); 3] = [
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFile {
     /// Name of the variable.
-    pub variable_name: String,
+    pub environment_variable_name: String,
     /// Where the registry finds the file.
     pub source_path: PathBuf,
     /// Whether nodes notice a new content without a restart.
@@ -32,7 +32,7 @@ pub struct NodeFile {
 impl NodeFile {
     /// Returns the name of a node's copy.
     pub fn name(&self) -> String {
-        self.variable_name.to_lowercase()
+        self.environment_variable_name.to_lowercase()
     }
 
     /// Returns the content.
@@ -86,7 +86,7 @@ pub fn settings_digest(environment: &[(String, String)], files: &[NodeFile]) -> 
     let content = |file: &NodeFile| file.read().ok().filter(|_| !file.is_hot_reloaded);
     let files: Vec<_> = files
         .iter()
-        .map(|file| (&file.variable_name, content(file)))
+        .map(|file| (&file.environment_variable_name, content(file)))
         .collect();
     hex::encode(Hash::sha256(format!("{environment:?}{files:?}").as_bytes()).0)
 }

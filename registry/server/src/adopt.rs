@@ -309,7 +309,7 @@ fn adopt_with_signer(
     let form = SignatureForm::short_if(document.axolotl().authority_signs_short_form);
     let signature = signer.sign(&record.signable(&document.chain()).bytes(form));
     let record = SignedRecord {
-        appointment,
+        authority_appointment: appointment,
         ..record.with_signature(signature)
     };
 
@@ -328,7 +328,7 @@ fn adopt_with_signer(
     // Write the genesis last, because a repeated call takes it to mean that adoption is complete.
     store.write(&StoreWrite::Genesis(Box::new(StoredGenesis {
         document: document.value().clone(),
-        hash: (!document.has_alloc()).then(|| document.hash()),
+        full_document_hash: (!document.has_alloc()).then(|| document.hash()),
         genesis_epoch_record: record,
     })))?;
     Ok(document)
@@ -365,7 +365,7 @@ pub fn adopt_restart(
 
     let mut store = Store::open(&store::directory(data_dir))?;
     let number = signed.record.number;
-    if store.load()?.epoch_state.in_force >= number {
+    if store.load()?.epoch_state.epoch_in_force >= number {
         return Ok(());
     }
 
@@ -382,8 +382,8 @@ pub fn adopt_restart(
     store.write(&StoreWrite::LearnedRecord {
         signed: Box::new(signed),
         epoch: StoredEpochState {
-            in_force: number,
-            pending: None,
+            epoch_in_force: number,
+            pending_epoch: None,
         },
     })?;
     Ok(())
@@ -396,15 +396,15 @@ pub fn adopt_restart(
 /// When the store cannot be written.
 pub fn adopt_records(data_dir: &Path, records: Vec<SignedRecord>) -> anyhow::Result<()> {
     let mut store = Store::open(&store::directory(data_dir))?;
-    let stored_epoch = store.load()?.epoch_state.in_force;
+    let stored_epoch = store.load()?.epoch_state.epoch_in_force;
 
     for signed in records
         .into_iter()
         .filter(|signed| signed.record.number > stored_epoch)
     {
         let epoch = StoredEpochState {
-            in_force: signed.record.number,
-            pending: None,
+            epoch_in_force: signed.record.number,
+            pending_epoch: None,
         };
         let signed = Box::new(signed);
         store.write(&StoreWrite::LearnedRecord { signed, epoch })?;
@@ -560,7 +560,7 @@ mod tests {
         }
         let store = Store::open(&store::directory(&data)).unwrap();
         let stored = store.load().unwrap();
-        assert_eq!(stored.epoch_state.in_force, Epoch(4));
+        assert_eq!(stored.epoch_state.epoch_in_force, Epoch(4));
         assert_eq!(stored.epoch_records.len(), 2);
     }
 
@@ -597,7 +597,7 @@ mod tests {
             .unwrap()
             .load()
             .unwrap();
-        assert_eq!(stored.epoch_state.in_force, record.number);
+        assert_eq!(stored.epoch_state.epoch_in_force, record.number);
         let labels: Vec<String> = stored.nodes.keys().map(ToString::to_string).collect();
         assert_eq!(labels, ["node5", "node6"]);
     }

@@ -70,7 +70,7 @@ impl App {
 
         let PreparedGenesis {
             template,
-            differences_from_stored: differences,
+            differences_from_stored_genesis: differences,
         } = {
             let genesis = config.genesis.clone();
             let data_dir = config.data_dir.clone();
@@ -129,14 +129,14 @@ impl App {
                     genesis_template_differences: differences,
                     ..config.cluster_rules.clone()
                 },
-                genesis: template,
-                authority: match authority {
+                genesis_template: template,
+                authority_signer: match authority {
                     AuthorityKeyLocation::Here(key) => AuthoritySigner::Key(key),
                     AuthorityKeyLocation::Outside(command) => {
                         AuthoritySigner::Outside(command.public())
                     }
                 },
-                appointment,
+                authority_appointment: appointment,
             },
             token_key: join_token::import(
                 &mut store,
@@ -144,7 +144,7 @@ impl App {
                 &join_token_file,
                 shared_token_file.as_deref(),
             )?,
-            signing_command: config.signing_command.clone(),
+            signing_command: config.authority_signing_command.clone(),
             join_token_file,
             shared_join_token_file: shared_token_file,
             admin_token: tokens.admin.clone(),
@@ -157,13 +157,13 @@ impl App {
         let started = *registry.newest_event().borrow();
 
         tracing::info!(%address, authority = %registry.authority_key(), "listening on http://{address}");
-        if config.cluster_rules.open_registration {
+        if config.cluster_rules.is_registration_open {
             tracing::warn!(
                 "REGISTRATION=open: any node that reaches this port may connect to the network; set \
                  REGISTRATION=token for anything but a trial"
             );
         }
-        if config.cluster_rules.exposes_plain_http {
+        if config.cluster_rules.exposes_unconfirmed_plain_http {
             tracing::warn!("{}", OperatorWarning::PlainHttp);
         }
 
@@ -175,9 +175,9 @@ impl App {
             runtime: Arc::clone(&runtime),
             runtime_changes: change_receiver,
             reconcile_interval: config.max_reconcile_interval,
-            has_stored_lease: config.replica.is_some()
+            is_recovery_lease_in_store: config.replica.is_some()
                 && !config.cluster_rules.uses_leadership_lease,
-            signing_command: config.signing_command.clone(),
+            signing_command: config.authority_signing_command.clone(),
             alerts: config.alerts,
             first_alert_event_id: started,
             trace_collector_url: config.trace_collector_url,
@@ -205,7 +205,7 @@ impl App {
             config.data_dir.clone(),
             registry.clone(),
         ));
-        if let Some(command) = config.archiver {
+        if let Some(command) = config.backup_archiver_command {
             tasks.spawn(archiver::supervise(command, registry.clone()));
         }
 
@@ -297,8 +297,8 @@ pub(crate) fn authority_key(
     stored_key: Option<PublicKey>,
 ) -> anyhow::Result<AuthorityKeyLocation> {
     let file = &config.authority_key_file;
-    let Some(command) = config.signing_command.clone() else {
-        let password = password::read_key_password(config.key_password_file.as_deref())?;
+    let Some(command) = config.authority_signing_command.clone() else {
+        let password = password::read_key_password(config.authority_key_password_file.as_deref())?;
         let password = password.as_ref().map(|password| password.as_str());
         let key = load_or_make_key(file, password, stored_key)?;
         return Ok(AuthorityKeyLocation::Here(key));

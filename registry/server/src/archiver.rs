@@ -78,7 +78,7 @@ pub(crate) async fn supervise(command: ArchiverCommand, registry: Registry) {
         tracing::warn!("{cause}; restarting in {} s", backoff.as_secs_f32());
 
         let progress = ArchiverReport {
-            failure: Some(cause),
+            current_error: Some(cause),
             ..Default::default()
         };
         // The report fails only when the registry is ending.

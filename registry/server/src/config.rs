@@ -84,9 +84,15 @@ const RUNTIMES: [(&str, RuntimeKind); 4] = [
 #[derive(Debug, Args)]
 pub struct ServeArgs {
     /// Port of the HTTP API.
-    #[arg(long, env = "PORT", default_value = "9090")]
+    #[arg(
+        id = "port",
+        value_name = "PORT",
+        long = "port",
+        env = "PORT",
+        default_value = "9090"
+    )]
     #[arg(value_parser = value::port(), add = UnusedByLauncherMark::always("the registry's port is REGISTRY_PORT"), add = HelmValueMark(""))]
-    pub port: u16,
+    pub http_api_port: u16,
     /// Address to listen on; local nodes that the registry starts listen there too.
     #[arg(long, env = "BIND_ADDR", default_value = "127.0.0.1")]
     #[arg(value_parser = value::ip(), add = UnusedByLauncherMark::LISTENER, add = HelmValueMark("ipv6"))]
@@ -99,16 +105,19 @@ pub struct ServeArgs {
     #[arg(value_parser = value::within("a whole number", 1..=MAX_MEMBERS))]
     pub max_nodes: usize,
     /// Desired number of voting nodes [default: GENESIS_NODES].
-    #[arg(long, env = "TARGET_NODES", value_parser = value::at_least(1_usize))]
-    pub target_nodes: Option<usize>,
+    #[arg(long = "target-nodes", env = "TARGET_NODES", value_parser = value::at_least(1_usize))]
+    #[arg(id = "target_nodes", value_name = "TARGET_NODES")]
+    pub target_validator_count: Option<usize>,
     /// Synced non-voting nodes that are kept to replace validators at once, 0 to 16.
-    #[arg(long, env = "SPARE_NODES", default_value = "0")]
+    #[arg(long = "spare-nodes", env = "SPARE_NODES", default_value = "0")]
     #[arg(value_parser = value::within("a whole number", 0..=MAX_SPARES), add = HelmValueMark("nodes.spares"))]
-    pub spare_nodes: u8,
+    #[arg(id = "spare_nodes", value_name = "SPARE_NODES")]
+    pub spare_node_count: u8,
     /// Nodes that must register before the genesis is built.
-    #[arg(long, env = "GENESIS_NODES", default_value = "4")]
+    #[arg(long = "genesis-nodes", env = "GENESIS_NODES", default_value = "4")]
     #[arg(value_parser = value::at_least(1_usize), add = UnusedByLauncherMark::with_processes("use --nodes"))]
-    pub genesis_nodes: usize,
+    #[arg(id = "genesis_nodes", value_name = "GENESIS_NODES")]
+    pub genesis_node_count: usize,
     /// Node runtime: process (on this machine), docker (containers), kubernetes (pods) or none (you start the nodes).
     #[arg(long, env = "RUNTIME", default_value = "none")]
     #[arg(value_parser = value::choice(&RUNTIMES), add = UnusedByLauncherMark::always("`axolotl up` runs processes, and `axolotl up --docker` containers"), add = HelmValueMark(""))]
@@ -118,40 +127,59 @@ pub struct ServeArgs {
     #[arg(add = UnusedByLauncherMark::DIRECTORY, add = HelmValueMark(""))]
     pub data_dir: PathBuf,
     /// Interval at which nodes send heartbeats.
-    #[arg(long, env = "HEALTH_CHECK_INTERVAL", default_value = "5s")]
+    #[arg(
+        long = "health-check-interval",
+        env = "HEALTH_CHECK_INTERVAL",
+        default_value = "5s"
+    )]
     #[arg(value_parser = value::time_from(MIN_INTERVAL))]
-    pub health_check_interval: Duration,
+    #[arg(id = "health_check_interval", value_name = "HEALTH_CHECK_INTERVAL")]
+    pub heartbeat_interval: Duration,
     /// Mark a node unhealthy after this long without a heartbeat.
-    #[arg(long, env = "UNHEALTHY_AFTER", default_value = "15s")]
+    #[arg(
+        long = "unhealthy-after",
+        env = "UNHEALTHY_AFTER",
+        default_value = "15s"
+    )]
     #[arg(value_parser = value::time_from(MIN_INTERVAL))]
-    pub unhealthy_after: Duration,
+    #[arg(id = "unhealthy_after", value_name = "UNHEALTHY_AFTER")]
+    pub unhealthy_after_silence: Duration,
     /// For tests: divides the [`Timings`], and the seal veto and idle block interval of a new development chain.
     #[arg(long, env = "TEST_TIMER_DIVISOR", hide = true, default_value_t = 1)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=5))]
     pub test_timer_divisor: u32,
     /// Maximum interval between reconciliations of observed and desired state.
-    #[arg(long, env = "SCALE_INTERVAL", default_value = "10s")]
+    #[arg(long = "scale-interval", env = "SCALE_INTERVAL", default_value = "10s")]
     #[arg(value_parser = value::time_from(MIN_INTERVAL))]
-    pub scale_interval: Duration,
+    #[arg(id = "scale_interval", value_name = "SCALE_INTERVAL")]
+    pub max_reconcile_interval: Duration,
     /// Fault model for quorum recovery: crash (survivors are honest; recovery is automatic when survivors + quorum >
     /// validators) or byzantine (as many may be malicious as the chain tolerates; recovery needs that many more
     /// survivors).
-    #[arg(long, env = "RECOVERY_TRUST", default_value = "crash")]
+    #[arg(
+        long = "recovery-trust",
+        env = "RECOVERY_TRUST",
+        default_value = "crash"
+    )]
     #[arg(value_parser = value::choice(FaultModel::NAMES), add = SecurityMark)]
-    pub recovery_trust: FaultModel,
+    #[arg(id = "recovery_trust", value_name = "RECOVERY_TRUST")]
+    pub survivor_fault_model: FaultModel,
     /// Who may join: token (nodes that have a token) or open (any node that reaches the port). Neither makes a node a
     /// validator.
-    #[arg(long, env = "REGISTRATION", default_value = "token", action = ArgAction::Set)]
+    #[arg(long = "registration", env = "REGISTRATION", default_value = "token", action = ArgAction::Set)]
     #[arg(value_parser = value::choice(&[("token", false), ("open", true)]), add = SecurityMark)]
-    pub registration: bool,
+    #[arg(id = "registration", value_name = "REGISTRATION")]
+    pub is_registration_open: bool,
     /// Comma-separated keys of externally managed nodes that may become validators.
-    #[arg(long, env = "APPROVED_KEYS", value_delimiter = ',')]
+    #[arg(long = "approved-keys", env = "APPROVED_KEYS", value_delimiter = ',')]
     #[arg(value_parser = value::parsed::<PublicKey>("a public key, 64 hexadecimal digits"), add = SecurityMark)]
-    pub approved_keys: Vec<PublicKey>,
+    #[arg(id = "approved_keys", value_name = "APPROVED_KEYS")]
+    pub approved_validator_keys: Vec<PublicKey>,
     /// Retention period for a replaced validator's data, if space allows; extended while the data may still be needed.
-    #[arg(long, env = "KEEP_REPLACED", default_value = "24h")]
+    #[arg(long = "keep-replaced", env = "KEEP_REPLACED", default_value = "24h")]
     #[arg(value_parser = value::time_from(Duration::ZERO))]
-    pub keep_replaced: Duration,
+    #[arg(id = "keep_replaced", value_name = "KEEP_REPLACED")]
+    pub replaced_validator_data_ttl: Duration,
     /// File with the admin token, or lines of `NAME SECRET`, each optionally limited by `archive` or `audit` [default: <DATA_DIR>/admin_token]; created if missing. Reloaded
     /// without a restart.
     #[arg(long, env = "ADMIN_TOKEN_FILE", add = InputFileMark::OrCreated, add = SecurityMark, add = NonEmptyMark)]
@@ -164,17 +192,18 @@ pub struct ServeArgs {
     #[arg(long, env = "AUTHORITY_KEY_FILE", add = InputFileMark::OrCreated, add = SecurityMark, add = NonEmptyMark)]
     pub authority_key_file: Option<PathBuf>,
     /// File whose first line is the password of the authority key; a new key is encrypted with it.
-    #[arg(long, env = "KEY_PASSWORD_FILE", add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
-    pub key_password_file: Option<PathBuf>,
+    #[arg(long = "key-password-file", env = "KEY_PASSWORD_FILE", add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
+    #[arg(id = "key_password_file", value_name = "KEY_PASSWORD_FILE")]
+    pub authority_key_password_file: Option<PathBuf>,
     /// The authority key behind a program.
     #[command(flatten)]
-    pub signing: SigningArgs,
+    pub authority_signing: SigningArgs,
     /// Where the dashboard finds the gateway.
     #[command(flatten)]
     pub gateway: GatewayArgs,
     /// Names of the registry.
     #[command(flatten)]
-    pub hosts: HostArgs,
+    pub own_hosts: HostArgs,
     /// The listener for other machines.
     #[command(flatten)]
     pub tls: TlsArgs,
@@ -212,7 +241,7 @@ pub struct ServeArgs {
     pub observers: ObserverArgs,
     /// Limits of each node.
     #[command(flatten)]
-    pub limits: NodeLimits,
+    pub node_limits: NodeLimits,
     /// Settings of containers.
     #[command(flatten)]
     pub docker: DockerArgs,
@@ -235,8 +264,9 @@ pub struct ServeArgs {
     #[arg(long, env = "LOG_FORMAT", default_value = "text")]
     pub log_format: LogFormat,
     /// Log filter, such as `info` or `axolotl_registry=debug`.
-    #[arg(long, env = "RUST_LOG", default_value = "info", value_parser = parse_filter)]
-    pub rust_log: String,
+    #[arg(long = "rust-log", env = "RUST_LOG", default_value = "info", value_parser = parse_filter)]
+    #[arg(id = "rust_log", value_name = "RUST_LOG")]
+    pub log_filter: String,
     /// Deprecated settings.
     #[command(flatten)]
     pub deprecated: deprecated::DeprecatedArgs,
@@ -304,7 +334,7 @@ impl NodeSettings {
             match sources.catalogue.mark::<InputFileMark>(&setting) {
                 Some(input) if path.is_file() || is_created_by_registry(input) => {
                     settings.files.push(NodeFile {
-                        variable_name: setting,
+                        environment_variable_name: setting,
                         source_path: path,
                         is_hot_reloaded: input == InputFileMark::Reloaded,
                     });
@@ -357,13 +387,13 @@ pub struct Config {
     /// Settings of online backups.
     pub backups: BackupConfig,
     /// The process of the continuous backup, if there is one.
-    pub archiver: Option<ArchiverCommand>,
+    pub backup_archiver_command: Option<ArchiverCommand>,
     /// Collector of traces, if there is one.
     pub trace_collector_url: Option<Url>,
     /// Settings of the nodes that the registry starts.
     pub node_settings: NodeSettings,
     /// Whether `NODE_ENV` holds something other than settings, such as Node.js's `production`.
-    pub ignores_node_env: bool,
+    pub is_node_env_variable_ignored: bool,
     /// Directory of the registry's data.
     pub data_dir: PathBuf,
     /// Deprecated settings.
@@ -375,9 +405,9 @@ pub struct Config {
     /// File of the authority key.
     pub authority_key_file: PathBuf,
     /// File with the password of the authority key, if it has one.
-    pub key_password_file: Option<PathBuf>,
+    pub authority_key_password_file: Option<PathBuf>,
     /// Program that signs with the authority key, in place of its file.
-    pub signing_command: Option<SigningCommand>,
+    pub authority_signing_command: Option<SigningCommand>,
     /// Format of log lines.
     pub log_format: LogFormat,
     /// Filter of log lines.
@@ -395,13 +425,14 @@ fn absolute(path: &Path) -> PathBuf {
 
 impl ServeArgs {
     fn target_nodes(&self) -> usize {
-        self.target_nodes.unwrap_or(self.genesis_nodes)
+        self.target_validator_count
+            .unwrap_or(self.genesis_node_count)
     }
 
     fn check_combinations(&self, faults: &mut ConfigurationFaults) {
         let counts @ [min, genesis, target, max] = [
             self.min_nodes,
-            self.genesis_nodes,
+            self.genesis_node_count,
             self.target_nodes(),
             self.max_nodes,
         ];
@@ -416,16 +447,18 @@ impl ServeArgs {
             );
         }
 
-        if self.unhealthy_after / 2 < self.health_check_interval {
+        if self.unhealthy_after_silence / 2 < self.heartbeat_interval {
             let fault = format!(
                 "UNHEALTHY_AFTER={}: must be at least twice HEALTH_CHECK_INTERVAL ({}), or one lost heartbeat is a failure",
-                format_duration(self.unhealthy_after),
-                format_duration(self.health_check_interval)
+                format_duration(self.unhealthy_after_silence),
+                format_duration(self.heartbeat_interval)
             );
             faults.conflict(&["UNHEALTHY_AFTER", "HEALTH_CHECK_INTERVAL"], fault);
         }
 
-        if self.signing.authority_command.is_some() != self.signing.authority_public_key.is_some() {
+        if self.authority_signing.authority_signing_command.is_some()
+            != self.authority_signing.authority_public_key.is_some()
+        {
             faults.conflict(
                 &["AUTHORITY_PUBLIC_KEY"],
                 "AUTHORITY_COMMAND and AUTHORITY_PUBLIC_KEY must be set together",
@@ -438,7 +471,7 @@ impl ServeArgs {
                 || self.bind_addr.is_unspecified()
         };
         if let Some(tls) = self.tls.address().filter(overlaps_bind_addr) {
-            faults.distinct_ports(&[("PORT", self.port), ("TLS_PORT", tls.port())]);
+            faults.distinct_ports(&[("PORT", self.http_api_port), ("TLS_PORT", tls.port())]);
         }
     }
 
@@ -457,13 +490,17 @@ impl ServeArgs {
                 faults.check(name, read_bearer_token(file, format));
             }
         }
-        if let Some(Err(error)) = self.key_password_file.as_deref().map(password::check) {
+        if let Some(Err(error)) = self
+            .authority_key_password_file
+            .as_deref()
+            .map(password::check)
+        {
             faults.add(error);
         }
 
         // Decrypting a key is slow by design, so an encrypted key is also checked only at startup.
-        let has_unencrypted_key =
-            self.key_password_file.is_none() && self.signing.authority_command.is_none();
+        let has_unencrypted_key = self.authority_key_password_file.is_none()
+            && self.authority_signing.authority_signing_command.is_none();
         if let Some(file) = self
             .authority_key_file
             .as_deref()
@@ -475,16 +512,16 @@ impl ServeArgs {
 
     fn rules(&self, docker: &DockerConfig, faults: &mut ConfigurationFaults) -> ClusterRules {
         let timings = Timings {
-            heartbeat_interval: self.health_check_interval,
-            unhealthy_after: self.unhealthy_after,
+            heartbeat_interval: self.heartbeat_interval,
+            unhealthy_after_silence: self.unhealthy_after_silence,
             ..Timings::PRODUCTION
         };
         ClusterRules {
             min_validators: self.min_nodes,
             max_validators: self.max_nodes,
             default_target_validators: self.target_nodes(),
-            spare_nodes: self.spare_nodes.into(),
-            genesis_nodes: self.genesis_nodes,
+            spare_node_count: self.spare_node_count.into(),
+            genesis_node_count: self.genesis_node_count,
             timings: timings.divided_by(self.test_timer_divisor),
             // A registry that runs the nodes of the genesis itself waits for no others.
             external_genesis_nodes_timeout: match self.runtime {
@@ -493,31 +530,32 @@ impl ServeArgs {
                     Duration::ZERO
                 }
             },
-            survivor_fault_model: self.recovery_trust,
+            survivor_fault_model: self.survivor_fault_model,
             platform: match self.runtime {
                 RuntimeKind::Process => Platform::Processes,
                 RuntimeKind::Docker => Platform::Docker,
                 RuntimeKind::Kubernetes => Platform::Kubernetes,
                 RuntimeKind::None => Platform::Machines,
             },
-            open_registration: self.registration,
+            is_registration_open: self.is_registration_open,
             genesis_template_differences: None,
-            exposes_plain_http: !self.bind_addr.is_loopback() && !self.tls.insecure_http,
-            approved_validator_keys: self.approved_keys.iter().copied().collect(),
-            replaced_validator_data_ttl: self.keep_replaced,
+            exposes_unconfirmed_plain_http: !self.bind_addr.is_loopback()
+                && !self.tls.is_remote_plain_http_intended,
+            approved_validator_keys: self.approved_validator_keys.iter().copied().collect(),
+            replaced_validator_data_ttl: self.replaced_validator_data_ttl,
             backups: self
                 .archiver
-                .rules(self.backups.backup_max_age, self.test_timer_divisor),
-            zones: docker.zones(self.runtime),
+                .rules(self.backups.overdue_backup_rules, self.test_timer_divisor),
+            available_zones: docker.zones(self.runtime),
             observers: self.observers.read(faults),
-            max_data_bytes_per_node: self.limits.node_disk,
+            max_data_bytes_per_node: self.node_limits.node_disk_bytes,
             nodes_share_disk: match self.runtime {
                 RuntimeKind::Process => true,
                 RuntimeKind::Docker => docker.engines.len() <= 1,
                 RuntimeKind::Kubernetes | RuntimeKind::None => false,
             },
-            disk_forecast_window: self.limits.disk_forecast_window,
-            full_history_nodes: self.limits.full_copies,
+            disk_forecast_window: self.node_limits.disk_forecast_window,
+            full_history_node_count: self.node_limits.full_history_node_count,
             uses_leadership_lease: self.runtime == RuntimeKind::Kubernetes,
         }
     }
@@ -542,7 +580,7 @@ impl Service for ServeArgs {
         self.check_combinations(faults);
         self.check_secrets(faults);
 
-        let listen = SocketAddr::new(self.bind_addr, self.port);
+        let listen = SocketAddr::new(self.bind_addr, self.http_api_port);
         let tls = self.tls.address();
         let replica = self.replica.read(listen, tls, faults);
 
@@ -572,7 +610,7 @@ impl Service for ServeArgs {
             |path: Option<&Path>, name| path.map_or_else(|| data_dir.join(name), absolute);
         let nodes_dir = or_in_data_dir(self.nodes_dir.as_deref(), "nodes");
         let backups = self.backups.read(sources, &data_dir, faults);
-        let password_file = backups.password_file.as_deref();
+        let password_file = backups.encryption_password_file.as_deref();
         let archiver = self
             .archiver
             .read(sources, password_file, &data_dir, &nodes_dir, faults);
@@ -583,8 +621,8 @@ impl Service for ServeArgs {
             replica,
             cluster_rules: self.rules(&docker, faults),
             gateway_address: self.gateway.address(),
-            own_hosts: self.hosts.own(),
-            max_reconcile_interval: self.scale_interval,
+            own_hosts: self.own_hosts.own(),
+            max_reconcile_interval: self.max_reconcile_interval,
             runtime: self.runtime,
             process_runtime: ProcessConfig {
                 node_binary: absolute(&binary),
@@ -595,27 +633,27 @@ impl Service for ServeArgs {
                     rpc: self.rpc_port_base,
                 },
             },
-            node_limits: self.limits,
+            node_limits: self.node_limits,
             docker,
             kubernetes: KubernetesConfig::read(&self.kubernetes, faults),
             alerts: self.alerts.read(faults).map(|alerts| AlertSettings {
-                timer_divisor: self.test_timer_divisor,
+                test_delay_divisor: self.test_timer_divisor,
                 ..alerts
             }),
             backups,
-            archiver,
+            backup_archiver_command: archiver,
             trace_collector_url: self.traces.otlp_endpoint,
             node_settings: NodeSettings::new(sources),
-            ignores_node_env: node_env::parse(&self.node_env.join(",")).is_none(),
+            is_node_env_variable_ignored: node_env::parse(&self.node_env.join(",")).is_none(),
             deprecated_args: self.deprecated,
             admin_token_file: or_in_data_dir(self.admin_token_file.as_deref(), "admin_token"),
             read_token_file: self.read_token_file.as_deref().map(absolute),
             authority_key_file: or_in_data_dir(self.authority_key_file.as_deref(), "authority_key"),
-            key_password_file: self.key_password_file.as_deref().map(absolute),
-            signing_command: self.signing.command(),
+            authority_key_password_file: self.authority_key_password_file.as_deref().map(absolute),
+            authority_signing_command: self.authority_signing.command(),
             data_dir,
             log_format: self.log_format,
-            log_filter: self.rust_log,
+            log_filter: self.log_filter,
             genesis: genesis?,
         })
     }

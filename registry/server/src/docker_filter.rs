@@ -67,7 +67,7 @@ impl IntoResponse for DockerCallFailure {
 /// The engine, and the network whose containers may be touched.
 struct DockerApiFilter {
     engine_client: Client,
-    allowed_network: String,
+    allowed_docker_network: String,
     call_permits: Semaphore,
 }
 
@@ -76,21 +76,21 @@ struct DockerApiFilter {
 /// # Errors
 /// When a socket cannot be used.
 pub async fn run(args: &DockerFilterArgs) -> anyhow::Result<()> {
-    let name = || args.listen.display().to_string();
-    let listener = control_socket::listen(&args.listen).with_context(name)?;
+    let name = || args.listen_socket.display().to_string();
+    let listener = control_socket::listen(&args.listen_socket).with_context(name)?;
     let filter = DockerApiFilter {
         engine_client: http_client::builder()
             .no_proxy()
-            .unix_socket(args.engine.as_path())
+            .unix_socket(args.docker_engine_socket.as_path())
             .build()?,
-        allowed_network: args.docker_network.clone(),
+        allowed_docker_network: args.docker_network.clone(),
         call_permits: Semaphore::new(MAX_CONCURRENT_CALLS),
     };
     tracing::info!(
-        network = filter.allowed_network,
+        network = filter.allowed_docker_network,
         "{} passes on to {} what a registry needs",
         name(),
-        args.engine.display()
+        args.docker_engine_socket.display()
     );
     let router = Router::new()
         .fallback(check_and_forward)
@@ -114,7 +114,7 @@ async fn check_and_forward(
         .map_err(|_| DockerCallFailure::Body)?;
 
     let path = head.uri.path();
-    let network = &filter.allowed_network;
+    let network = &filter.allowed_docker_network;
     match rules::requirement(&head.method, path)? {
         DockerCallRequirement::Nothing => {}
         DockerCallRequirement::OwnContainer(name) => {
@@ -198,11 +198,12 @@ impl DockerApiFilter {
     /// The latter admits the volumes of a Compose file.
     async fn check_volume(&self, name: &str) -> Result<(), DockerCallFailure> {
         let found = self.inspect(&format!("/volumes/{name}")).await?;
-        if found.is_some_and(|found| found["Labels"][NETWORK_LABEL] == *self.allowed_network) {
+        if found.is_some_and(|found| found["Labels"][NETWORK_LABEL] == *self.allowed_docker_network)
+        {
             return Ok(());
         }
 
-        let label = format!("{NETWORK_LABEL}={}", self.allowed_network);
+        let label = format!("{NETWORK_LABEL}={}", self.allowed_docker_network);
         let filters = json!({ "label": [label], "volume": [name] }).to_string();
         let query = reqwest::Url::parse_with_params(
             &url("/containers/json"),

@@ -55,7 +55,7 @@ pub fn run(config: Config, warnings: &[String]) -> ExitCode {
     for warning in warnings {
         tracing::warn!("{warning}");
     }
-    if config.ignores_node_env {
+    if config.is_node_env_variable_ignored {
         tracing::warn!("NODE_ENV is ignored: it is not a list of KEY=VALUE");
     }
 

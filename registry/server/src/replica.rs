@@ -90,7 +90,7 @@ pub(crate) async fn serve(
         read_token: replica.access_tokens.read.clone(),
         node_cache_file: replica.config.data_dir.join("known_nodes.json"),
         leadership: replica.leadership.subscribe(),
-        halt: replica.chain_halt.clone(),
+        detected_chain_halt: replica.chain_halt.clone(),
     };
     let _lookout = AbortOnDropHandle::new(tokio::spawn(lookout.run()));
 
@@ -139,7 +139,7 @@ impl Replica {
         };
         let key_file = &config.authority_key_file;
         ensure!(
-            config.signing_command.is_some() || key_file.exists(),
+            config.authority_signing_command.is_some() || key_file.exists(),
             missing_file("AUTHORITY_KEY_FILE", key_file)
         );
         let authority = authority_key(&config, None)?;
@@ -171,9 +171,9 @@ impl Replica {
         }
         let announcement = Announcement {
             url: settings.advertised_url.to_string(),
-            runtime: describe_runtime(&config, &machine),
-            machine,
-            tokens: hex::encode(&tokens_digest.finalize()[..8]),
+            node_runtime_name: describe_runtime(&config, &machine),
+            machine_id: machine,
+            access_tokens_digest: hex::encode(&tokens_digest.finalize()[..8]),
         };
 
         Ok(Self {

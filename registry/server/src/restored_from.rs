@@ -77,7 +77,8 @@ async fn await_missing_reader(registry: &Registry) -> Result<(), ServiceError> {
     let mut quiet_polls = 0;
     while quiet_polls < QUIET_POLLS {
         sleep(POLL_INTERVAL).await;
-        let lacks_reader = registry.with_core(|core, at| core.history().lacks_reader(at.now));
+        let lacks_reader =
+            registry.with_core(|core, at| core.history().lacks_reader(at.monotonic_now));
         quiet_polls = if lacks_reader.await? {
             quiet_polls + 1
         } else {

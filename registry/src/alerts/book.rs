@@ -61,7 +61,7 @@ impl From<HealthCondition> for Alert {
             status: AlertStatus::Firing,
             severity: condition.severity,
             code: condition.code,
-            node: condition.node,
+            node: condition.affected_node,
             message: condition.message,
         }
     }
@@ -117,10 +117,10 @@ struct OpenAlert {
 /// The alerts that are open, and the events that were sent lately.
 #[derive(Clone, Debug)]
 pub struct AlertBook {
-    timer_divisor: u32,
+    test_delay_divisor: u32,
     min_severity: Severity,
     open_alerts: BTreeMap<AlertKey, OpenAlert>,
-    event_sent_at: BTreeMap<AlertKey, Now>,
+    event_alert_sent_at: BTreeMap<AlertKey, Now>,
 }
 
 impl AlertBook {
@@ -128,9 +128,9 @@ impl AlertBook {
     pub fn new(min_severity: Severity) -> Self {
         Self {
             min_severity,
-            timer_divisor: 1,
+            test_delay_divisor: 1,
             open_alerts: BTreeMap::new(),
-            event_sent_at: BTreeMap::new(),
+            event_alert_sent_at: BTreeMap::new(),
         }
     }
 
@@ -138,7 +138,7 @@ impl AlertBook {
     #[must_use]
     pub fn with_timer_divisor(self, timer_divisor: u32) -> Self {
         Self {
-            timer_divisor,
+            test_delay_divisor: timer_divisor,
             ..self
         }
     }
@@ -209,9 +209,9 @@ impl AlertBook {
         let mut alerts = Vec::new();
         self.open_alerts.retain(|_, open| {
             let is_over =
-                now.saturating_sub(open.last_seen_at) >= RESOLVED_AFTER / self.timer_divisor;
+                now.saturating_sub(open.last_seen_at) >= RESOLVED_AFTER / self.test_delay_divisor;
             let has_outlasted_delay = open.last_seen_at.saturating_sub(open.first_seen_at)
-                >= open.firing_delay / self.timer_divisor;
+                >= open.firing_delay / self.test_delay_divisor;
 
             if is_over && open.is_sent {
                 alerts.push(open.alert.clone().resolved());
@@ -228,7 +228,7 @@ impl AlertBook {
     /// recently, or reports a condition, which [`compare`](Self::compare) handles.
     pub fn event(&mut self, now: Now, event: &Event) -> Option<Alert> {
         let severity = severity_of(event).filter(|severity| *severity >= self.min_severity)?;
-        self.event_sent_at
+        self.event_alert_sent_at
             .retain(|_, sent| now.saturating_sub(*sent) < REPEAT_AFTER);
 
         let alert = Alert {
@@ -239,12 +239,12 @@ impl AlertBook {
             message: event.message.clone(),
         };
         let key = alert.key();
-        let was_sent_recently = self.event_sent_at.contains_key(&key);
-        if was_sent_recently || self.event_sent_at.len() >= MAX_TRACKED_ALERTS {
+        let was_sent_recently = self.event_alert_sent_at.contains_key(&key);
+        if was_sent_recently || self.event_alert_sent_at.len() >= MAX_TRACKED_ALERTS {
             return None;
         }
 
-        self.event_sent_at.insert(key, now);
+        self.event_alert_sent_at.insert(key, now);
         Some(alert)
     }
 }

@@ -25,7 +25,8 @@ struct AlertJsonMessage<'a> {
     /// Stays the same across delivery attempts, so that a receiver can drop duplicates.
     id: &'a str,
     /// When the alert was made, RFC 3339.
-    time: &'a str,
+    #[serde(rename = "time")]
+    created_at: &'a str,
     #[serde(flatten)]
     alert: &'a Alert,
     /// The section of the manual that says what to do.
@@ -42,7 +43,7 @@ pub fn body(format: AlertFormat, id: &str, time: &str, alert: &Alert) -> Vec<u8>
     let json = match format {
         AlertFormat::Json => serde_json::to_vec(&AlertJsonMessage {
             id,
-            time,
+            created_at: time,
             alert,
             runbook: alert.runbook(),
         }),

@@ -54,7 +54,7 @@ impl AuthenticatedOperator {
             .holder_of_request(request.headers());
         let holder = holder.ok_or(RequestFault::AdminToken)?;
         if let Some(forwarded) = request.extensions().get::<OnControlSocket>() {
-            return Ok(local(forwarded.uid, holder.scope));
+            return Ok(local(forwarded.caller_uid, holder.scope));
         }
 
         // Prefix a token that is named like the socket's actor. Token names contain no colon, so

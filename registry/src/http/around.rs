@@ -69,7 +69,9 @@ fn note_forwarded_socket(request: &mut Request, api: &ApiState) {
 
     if secret.is_some_and(|shown| api.registry.replica_secret().matches(shown)) {
         let uid = text(SOCKET_UID).and_then(|uid| uid.parse().ok());
-        request.extensions_mut().insert(OnControlSocket { uid });
+        request
+            .extensions_mut()
+            .insert(OnControlSocket { caller_uid: uid });
     }
 }
 
@@ -133,11 +135,11 @@ fn read_token_grant(request: &Request, api: &ApiState) -> Option<AccessGrant> {
 
 fn record_outcome(api: &ApiState, outcome: &CallOutcome, requester: Requester<'_>) {
     let metrics = api.registry.metrics();
-    let status = outcome.status;
+    let status = outcome.http_status;
     metrics.count_response(status);
 
     let is_refusal = status == StatusCode::UNAUTHORIZED || status == StatusCode::FORBIDDEN;
-    if let Some(reason) = outcome.error.as_deref().filter(|_| is_refusal) {
+    if let Some(reason) = outcome.error_code.as_deref().filter(|_| is_refusal) {
         metrics.refusals().record(reason, requester);
     }
 

@@ -93,8 +93,8 @@ impl AuditSlot {
 pub(super) fn outcome_of(response: &Response) -> CallOutcome {
     let code = response.extensions().get::<ErrorCode>();
     CallOutcome {
-        status: response.status().as_u16(),
-        error: code.map(|ErrorCode(code)| code.clone()),
+        http_status: response.status().as_u16(),
+        error_code: code.map(|ErrorCode(code)| code.clone()),
     }
 }
 
@@ -133,9 +133,9 @@ fn describe(actor: &AuthenticatedOperator, call: &ReceivedRequest) -> AdminCall 
     let is_on_socket = socket_peer(&request.extensions).is_some();
 
     AdminCall {
-        actor: actor.name.clone(),
-        uid: actor.uid,
-        address: connection
+        caller_name: actor.name.clone(),
+        caller_uid: actor.uid,
+        peer_address: connection
             .filter(|_| !is_on_socket)
             .map(Connection::address),
         forwarded_for: forwarded_for(request),

@@ -68,9 +68,9 @@ const HAS_KEY_HEADER: &str = "axolotl-has-authority-key";
 #[derive(Clone, Debug, Default)]
 pub struct BackupConfig {
     /// File with the password.
-    pub password_file: Option<PathBuf>,
+    pub encryption_password_file: Option<PathBuf>,
     /// File with the CAs of the nodes' certificates.
-    pub ca_file: Option<PathBuf>,
+    pub node_ca_file: Option<PathBuf>,
     /// The settings that go into the registry's backup.
     pub settings_origin: SettingsOrigin,
 }
@@ -139,7 +139,7 @@ impl BackupHandlerState {
     fn password(&self) -> Result<Password, RequestFault> {
         let file = self
             .config
-            .password_file
+            .encryption_password_file
             .as_deref()
             .ok_or(RequestFault::NoBackupPassword)?;
         password::read(file).map_err(|fault| unusable("BACKUP_PASSWORD_FILE", &fault))
@@ -147,7 +147,7 @@ impl BackupHandlerState {
 
     /// Returns the CAs that are trusted for the certificate of the node at `url`.
     fn trust(&self, url: &str) -> Result<TlsTrust, RequestFault> {
-        let file = self.config.ca_file.as_deref();
+        let file = self.config.node_ca_file.as_deref();
         let Some(file) = file.filter(|_| url.starts_with("https://")) else {
             return Ok(TlsTrust::System);
         };
@@ -219,7 +219,7 @@ pub(super) async fn sources(
 ) -> Result<Json<Vec<BackupSource>>, ApiError> {
     Ok(Json(
         api.registry
-            .with_core(|core, at| core.views().backup_sources(at.now))
+            .with_core(|core, at| core.views().backup_sources(at.monotonic_now))
             .await?,
     ))
 }
@@ -232,7 +232,8 @@ pub(super) struct SnapshotQuery {
     state_only: bool,
     /// Share of one core that the node may spend; 20 by default.
     #[param(minimum = 1, maximum = 100, nullable = false)]
-    cpu_percent: Option<u8>,
+    #[serde(rename = "cpu_percent")]
+    max_cpu_percent: Option<u8>,
 }
 
 /// Stream a snapshot of the chain from a running node
@@ -265,20 +266,22 @@ pub(super) async fn snapshot(
         NodeExportKind::Chain
     };
 
-    relay(api, call, id, export, query.cpu_percent).await
+    relay(api, call, id, export, query.max_cpu_percent).await
 }
 
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(super) struct BlocksQuery {
     /// Height of the first block; above the head, the stream starts at the head.
-    from: u64,
+    #[serde(rename = "from")]
+    from_height: u64,
     /// Whether receipts and revert reasons follow each frame. Nodes before 0.6 send none.
-    #[serde(default)]
-    receipts: bool,
+    #[serde(rename = "receipts", default)]
+    should_include_receipts: bool,
     /// Share of one core that the node may spend until it reaches its head; 20 by default.
     #[param(minimum = 1, maximum = 100, nullable = false)]
-    cpu_percent: Option<u8>,
+    #[serde(rename = "cpu_percent")]
+    max_cpu_percent: Option<u8>,
 }
 
 /// Stream blocks from a running node, for `axolotl backup --follow`
@@ -306,13 +309,13 @@ pub(super) async fn blocks(
     let Query(query) = query.map_err(|e| RequestFault::BadQuery {
         detail: e.body_text(),
     })?;
-    let export = if query.receipts {
-        NodeExportKind::History(query.from)
+    let export = if query.should_include_receipts {
+        NodeExportKind::History(query.from_height)
     } else {
-        NodeExportKind::Blocks(query.from)
+        NodeExportKind::Blocks(query.from_height)
     };
 
-    relay(api, call, id, export, query.cpu_percent).await
+    relay(api, call, id, export, query.max_cpu_percent).await
 }
 
 /// Asks a node for an export, and passes on each chunk as it arrives.

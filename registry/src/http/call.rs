@@ -210,7 +210,7 @@ impl FromRequest<ApiState> for ReceivedRequest {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OnControlSocket {
     /// The caller, on the machine of that socket.
-    pub(super) uid: Option<u32>,
+    pub(super) caller_uid: Option<u32>,
 }
 
 /// A call of an operator. The body is read only after the operator is authenticated.
@@ -258,7 +258,7 @@ impl OperatorCall {
 pub(super) struct HistoryReaderCall {
     call: ReceivedRequest,
     /// Whether the runtime started the reader.
-    pub(super) is_started_by_runtime: bool,
+    pub(super) is_reader_started_by_runtime: bool,
 }
 
 impl FromRequest<ApiState> for HistoryReaderCall {
@@ -278,7 +278,7 @@ impl FromRequest<ApiState> for HistoryReaderCall {
         check_scope(scope, &call.parts)?;
         Ok(Self {
             call,
-            is_started_by_runtime: is_managed,
+            is_reader_started_by_runtime: is_managed,
         })
     }
 }

@@ -123,7 +123,8 @@ fn json_line(directive: &SignedDirective) -> Bytes {
 #[into_params(parameter_in = Query)]
 pub(super) struct ControlQuery {
     /// Number of the last directive that the node accepted; directives on this stream have higher ones.
-    after: Option<u64>,
+    #[serde(rename = "after")]
+    last_accepted_directive_number: Option<u64>,
 }
 
 /// Directives to the node that signed, one JSON document per line
@@ -152,7 +153,7 @@ pub(super) async fn control(
         detail: e.body_text(),
     })?;
     let signed = call.signed(&api)?;
-    let after = query.0.after.unwrap_or_default();
+    let after = query.0.last_accepted_directive_number.unwrap_or_default();
 
     let streams_changed = api.registry.streams_changed();
     let directives = DirectiveStream {

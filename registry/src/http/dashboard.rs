@@ -86,7 +86,8 @@ pub(super) async fn file(
 pub(super) struct PageSettings {
     gateway_url: Option<String>,
     /// The setting itself, for `axolotl status`.
-    gateway: GatewayAddress,
+    #[serde(rename = "gateway")]
+    configured_gateway_address: GatewayAddress,
 }
 
 /// Answers with the settings of the page.
@@ -97,6 +98,6 @@ pub(super) async fn settings(
 ) -> Json<PageSettings> {
     Json(PageSettings {
         gateway_url: gateway_url(&api, &headers),
-        gateway: api.gateway.clone(),
+        configured_gateway_address: api.gateway.clone(),
     })
 }

@@ -157,20 +157,23 @@ pub(super) async fn offer(
     let offer: OldBlocksOffer = call.json()?;
     let reader = offer.serving_process_id;
     let offered_blocks = offer.offered_blocks.clone();
-    let is_managed = call.is_started_by_runtime;
+    let is_managed = call.is_reader_started_by_runtime;
 
     let mut response = api
         .registry
         .with_core(move |core, at| {
             core.views().genesis().ok_or(RequestFault::NoGenesis)?;
             core.history()
-                .offer(at.now, offer, is_managed)
+                .offer(at.monotonic_now, offer, is_managed)
                 .ok_or(RequestFault::Busy)
         })
         .await??;
 
-    let offers_missing_blocks = offered_blocks
-        .is_some_and(|offered| !offered.intersection(&response.missing_blocks).is_empty());
+    let offers_missing_blocks = offered_blocks.is_some_and(|offered| {
+        !offered
+            .intersection(&response.blocks_no_node_holds)
+            .is_empty()
+    });
     if offers_missing_blocks {
         response.relayed_block_request = timeout(POLL_TIMEOUT, api.history_relay.next(reader))
             .await
@@ -206,7 +209,8 @@ pub(super) async fn answer(
 #[into_params(parameter_in = Query)]
 pub(super) struct ReadQuery {
     /// The request, hexadecimal; see docs/protocol.md.
-    request: String,
+    #[serde(rename = "request")]
+    request_hex: String,
 }
 
 /// Ask a reader for stored blocks
@@ -232,7 +236,10 @@ pub(super) async fn read(
     }
 
     let invalid = |detail| RequestFault::BadQuery { detail };
-    let request = query.map_err(|error| invalid(error.body_text()))?.0.request;
+    let request = query
+        .map_err(|error| invalid(error.body_text()))?
+        .0
+        .request_hex;
     if request.len() > MAX_REQUEST_DIGITS || hex::decode(&request).is_err() {
         let detail = format!("request: expected at most {MAX_REQUEST_DIGITS} hexadecimal digits");
         return Err(invalid(detail).into());

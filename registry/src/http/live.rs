@@ -63,7 +63,7 @@ struct LiveFeedSnapshot {
     /// The ID and the encoding of each event, oldest first.
     events: VecDeque<(u64, Bytes)>,
     leader_event_ids: VecDeque<u64>,
-    status: Bytes,
+    encoded_status: Bytes,
 }
 
 /// Encodes one server-sent event. The value fits on one `data` line, because compact JSON has no
@@ -111,9 +111,9 @@ impl LiveFeedSnapshot {
         }
 
         let status = encode_message("status", &registry.status().await?);
-        if status != self.status {
+        if status != self.encoded_status {
             changes.extend_from_slice(&status);
-            self.status = status;
+            self.encoded_status = status;
         }
         Ok(changes)
     }
@@ -131,7 +131,7 @@ impl LiveFeedSnapshot {
             .iter()
             .filter(|(id, _)| *id > last_seen_id)
             .map(|(_, encoded)| encoded.clone())
-            .chain([self.status.clone()])
+            .chain([self.encoded_status.clone()])
             .collect()
     }
 }

@@ -24,7 +24,8 @@ pub(super) struct SamplesQuery {
     #[param(inline, required = false)]
     range: SampleTimeRange,
     /// Labels, separated by commas. The response has the first ten of them that are `available`; by default, of all nodes.
-    nodes: Option<String>,
+    #[serde(rename = "nodes")]
+    comma_separated_node_labels: Option<String>,
 }
 
 /// Time series of the chain and its nodes
@@ -47,7 +48,7 @@ pub(super) async fn samples(
     let Query(query) = query.map_err(|rejection| RequestFault::BadQuery {
         detail: rejection.body_text(),
     })?;
-    let nodes: Option<Vec<_>> = query.nodes.map(|list| {
+    let nodes: Option<Vec<_>> = query.comma_separated_node_labels.map(|list| {
         list.split(',')
             .filter_map(|label| label.trim().parse().ok())
             .collect()

@@ -80,7 +80,7 @@ pub(super) async fn discover(
     Ok(Json(
         api.registry
             .for_readers()
-            .with_core(|core, at| core.views().discovery(at.now))
+            .with_core(|core, at| core.views().discovery(at.monotonic_now))
             .await?,
     ))
 }

@@ -49,7 +49,7 @@ pub(super) async fn scale(State(api): State<ApiState>, call: OperatorCall) -> Ac
     let request: ScaleRequest = call.json()?;
     let invalid = |field, fault| ApiError::from(CallRefusal::Invalid { field, fault });
 
-    let answer = match (request.target_nodes, request.target_observers) {
+    let answer = match (request.target_validator_count, request.min_observer_count) {
         (Some(target), None) => {
             api.registry
                 .call(move |core, at| core.admin().scale(at, target))

@@ -140,7 +140,9 @@ pub fn control_socket_router(admin_token: &TokenFile, router: Router) -> Router 
         }
 
         let uid = socket_peer(request.extensions()).and_then(|peer| peer.uid);
-        request.extensions_mut().insert(OnControlSocket { uid });
+        request
+            .extensions_mut()
+            .insert(OnControlSocket { caller_uid: uid });
         ready(request)
     }))
 }

@@ -63,7 +63,7 @@ pub struct StandbyForwarder {
     /// Which replica is active.
     pub leadership: watch::Receiver<Leadership>,
     /// The halt of the chain that the [lookout](crate::replica::lookout) has detected, if any.
-    pub halt: watch::Receiver<Option<ChainHalt>>,
+    pub chain_halt: watch::Receiver<Option<ChainHalt>>,
     /// The standby's own metrics.
     pub metrics: ReplicaMetrics,
     /// The admin token, which is accepted for the metrics in place of the read token.
@@ -103,7 +103,7 @@ fn active_replica_url(
 }
 
 async fn readyz(State(forwarder): State<StandbyForwarder>) -> Result<&'static str, ApiError> {
-    active_replica_url(&forwarder.leadership.borrow(), &forwarder.halt)?;
+    active_replica_url(&forwarder.leadership.borrow(), &forwarder.chain_halt)?;
     Ok("ok\n")
 }
 
@@ -119,7 +119,7 @@ async fn metrics(
     }
 
     let content_type = [(header::CONTENT_TYPE, probes::OPEN_METRICS)];
-    let is_halted = forwarder.halt.borrow().is_some();
+    let is_halted = forwarder.chain_halt.borrow().is_some();
     Ok((content_type, forwarder.metrics.text(is_halted)))
 }
 
@@ -148,7 +148,7 @@ async fn forward(
     let body = read_body(body, max_body_bytes, &body_budget, connection).await?;
 
     let mut leadership = forwarder.leadership;
-    let url = active_replica_url(&leadership.borrow_and_update(), &forwarder.halt)?;
+    let url = active_replica_url(&leadership.borrow_and_update(), &forwarder.chain_halt)?;
     if parts.headers.contains_key(FORWARDED) {
         let cause = "the replica that this one forwards to is a standby too".to_owned();
         return Err(RequestFault::NoActiveRegistry { cause }.into());
@@ -172,7 +172,11 @@ async fn forward(
         && (url.scheme() == "https" || is_loopback(url.as_str()))
     {
         headers.insert(ON_SOCKET, forwarder.replica_secret.header());
-        headers.extend(caller.uid.map(|uid| (SOCKET_UID, HeaderValue::from(uid))));
+        headers.extend(
+            caller
+                .caller_uid
+                .map(|uid| (SOCKET_UID, HeaderValue::from(uid))),
+        );
     }
 
     let is_heartbeat = parts.method == Method::POST && parts.uri.path() == "/health";

@@ -23,7 +23,7 @@ pub(super) async fn upgrade(State(api): State<ApiState>, call: OperatorCall) -> 
     let request: UpgradeRequest = call.json()?;
     let release = api
         .runtime
-        .find_release(&request.release)
+        .find_release(&request.target_program_or_image)
         .await
         .map_err(|error| RequestFault::NoRelease {
             detail: error.to_string(),

@@ -24,7 +24,8 @@ pub async fn run(
     leadership: watch::Receiver<Leadership>,
     halt: watch::Receiver<Option<ChainHalt>>,
 ) {
-    let mut book = AlertBook::new(settings.min_severity).with_timer_divisor(settings.timer_divisor);
+    let mut book =
+        AlertBook::new(settings.min_severity).with_timer_divisor(settings.test_delay_divisor);
     let sender = match AlertSender::new(settings) {
         Ok(sender) => sender,
         Err(error) => {

@@ -34,11 +34,14 @@ pub struct Announcement {
     /// Its `REPLICA_URL`.
     pub url: String,
     /// Identifies the machine that it runs on.
-    pub machine: String,
+    #[serde(rename = "machine")]
+    pub machine_id: String,
     /// Its runtime, which must be that of the others.
-    pub runtime: String,
+    #[serde(rename = "runtime")]
+    pub node_runtime_name: String,
     /// A digest of its admin and read token.
-    pub tokens: String,
+    #[serde(rename = "tokens")]
+    pub access_tokens_digest: String,
 }
 
 /// A replica whose lease is alive.
@@ -68,7 +71,7 @@ pub struct ReplicaRoster {
     /// The head of the store.
     pub store_head: Head,
     /// The position of the store.
-    pub position: StorePosition,
+    pub store_position: StorePosition,
     /// The active replica.
     pub leader: Option<LiveReplica>,
     /// All replicas.
@@ -87,7 +90,7 @@ impl ReplicaRoster {
         let (head, last_write) = Head::read(&head)?;
         Ok(Self {
             store_head: head,
-            position: head.position(cluster, last_write),
+            store_position: head.position(cluster, last_write),
             leader: leader.first().map(LiveReplica::from),
             replicas: replicas.iter().map(LiveReplica::from).collect(),
         })

@@ -116,7 +116,7 @@ pub struct HaltLookout {
     /// Which replica is active.
     pub leadership: watch::Receiver<Leadership>,
     /// A halt that was found without an active replica, until blocks resume.
-    pub halt: watch::Sender<Option<ChainHalt>>,
+    pub detected_chain_halt: watch::Sender<Option<ChainHalt>>,
 }
 
 impl HaltLookout {
@@ -147,9 +147,9 @@ impl HaltLookout {
                 next_refresh_at = Instant::now() + REFRESH_INTERVAL;
 
                 // Clear the halt once the chain has moved on.
-                self.halt.send_modify(|halt| {
+                self.detected_chain_halt.send_modify(|halt| {
                     halt.take_if(|halt| {
-                        status.consensus_possible && status.height != halt.last_block_height
+                        status.is_consensus_possible && status.height != halt.last_block_height
                     });
                 });
 
@@ -177,7 +177,7 @@ impl HaltLookout {
             return;
         };
 
-        self.halt
+        self.detected_chain_halt
             .send_modify(|halt| match reporter.chain_halt.clone() {
                 Some(reported_halt) => {
                     *halt = Some(ChainHalt {

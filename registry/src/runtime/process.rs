@@ -99,7 +99,7 @@ pub struct ProcessOptions {
     /// Additional environment variables of the children.
     pub extra_environment: Vec<(String, String)>,
     /// The files that the children's settings name. Children read them in place.
-    pub files: Vec<NodeFile>,
+    pub files_named_in_settings: Vec<NodeFile>,
 }
 
 impl ProcessOptions {
@@ -107,10 +107,10 @@ impl ProcessOptions {
     ///
     /// Token files count as reloaded because children, unlike containers, see each edit of them.
     fn digest(&self) -> String {
-        let mut files = self.files.clone();
+        let mut files = self.files_named_in_settings.clone();
         for file in &mut files {
-            file.is_hot_reloaded |=
-                file.variable_name == "RPC_TOKEN_FILE" || file.variable_name == "READ_TOKEN_FILE";
+            file.is_hot_reloaded |= file.environment_variable_name == "RPC_TOKEN_FILE"
+                || file.environment_variable_name == "READ_TOKEN_FILE";
         }
         settings_digest(&self.extra_environment, &files)
     }
@@ -149,7 +149,7 @@ fn start_time_of(instance: &Instance) -> u64 {
 
 struct ProcessRuntimeState {
     options: ProcessOptions,
-    changes: mpsc::Sender<RuntimeChange>,
+    runtime_change_sender: mpsc::Sender<RuntimeChange>,
     releases: ReleaseCopies,
     history_readers: HistoryReaderProcesses,
     /// Watched processes by pid; normally one for each managed node.
@@ -176,7 +176,7 @@ impl ProcessRuntime {
         let runtime = Self(Arc::new(ProcessRuntimeState {
             releases: ReleaseCopies::new(options.nodes_dir.join(OWN_DIR).join("releases")),
             options,
-            changes,
+            runtime_change_sender: changes,
             history_readers: HistoryReaderProcesses::default(),
             watched_by_pid: Mutex::default(),
         }));
@@ -331,9 +331,9 @@ impl ProcessRuntime {
             .envs(node_settings(spec, &options.extra_environment))
             .envs(
                 options
-                    .files
+                    .files_named_in_settings
                     .iter()
-                    .map(|file| (&file.variable_name, &file.source_path)),
+                    .map(|file| (&file.environment_variable_name, &file.source_path)),
             )
             .env(marker::DIGEST, options.digest())
             .env(MARKER, marker.to_string())
@@ -422,7 +422,7 @@ impl ProcessRuntime {
         };
 
         // The send fails only if the registry is shutting down.
-        let _ = self.0.changes.send(ended).await;
+        let _ = self.0.runtime_change_sender.send(ended).await;
         watched.exit_reported.cancel();
     }
 
@@ -716,7 +716,8 @@ impl Runtime for ProcessRuntime {
         let digest = options.digest();
         // Children that run an earlier release read their token only once, so their digest covers
         // the token. Accept that form of the digest too.
-        let legacy_digest = settings_digest(&options.extra_environment, &options.files);
+        let legacy_digest =
+            settings_digest(&options.extra_environment, &options.files_named_in_settings);
 
         let watched = self.0.watched_by_pid.lock();
         let stale_nodes: Vec<NodeId> = watched

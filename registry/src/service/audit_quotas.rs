@@ -28,7 +28,7 @@ const MAX_EXPIRED_AT_ONCE: usize = 2;
 struct QuotaKey {
     actor: Option<String>,
     uid: Option<u64>,
-    is_refused: bool,
+    is_for_refused_calls: bool,
 }
 
 impl QuotaKey {
@@ -39,12 +39,13 @@ impl QuotaKey {
         Self {
             actor: event.actor.clone(),
             uid: numeric_field("uid"),
-            is_refused: numeric_field("status").is_some_and(|status| (400..500).contains(&status)),
+            is_for_refused_calls: numeric_field("status")
+                .is_some_and(|status| (400..500).contains(&status)),
         }
     }
 
     fn quota_bytes(&self) -> usize {
-        if self.is_refused {
+        if self.is_for_refused_calls {
             REFUSED_QUOTA_BYTES
         } else {
             ACCEPTED_QUOTA_BYTES
@@ -67,7 +68,7 @@ impl QuotaUsage {
 
     fn has_expired_entry(&self, now: SystemTime) -> bool {
         let oldest = self.entry_bytes.first_key_value();
-        let time = oldest.and_then(|(key, _)| humantime::parse_rfc3339(&key.time).ok());
+        let time = oldest.and_then(|(key, _)| humantime::parse_rfc3339(&key.event_time).ok());
         time.is_some_and(|time| time + LIFETIME < now)
     }
 }

@@ -88,7 +88,7 @@ impl AuditTrail {
     }
 
     fn repetition_key(call: &AdminCall) -> (String, Option<u32>, String) {
-        (call.actor.clone(), call.uid, call.path.clone())
+        (call.caller_name.clone(), call.caller_uid, call.path.clone())
     }
 }
 
@@ -146,7 +146,7 @@ impl AuditedCall {
         let begin = move |owned: &mut LockedState, outside: &UnlockedState| {
             let earlier_outcome = owned
                 .audit_trail
-                .earlier_outcome(&call, outside.clocks().now);
+                .earlier_outcome(&call, outside.clocks().monotonic_now);
             let is_folded =
                 repetition == AuditRepetitionPolicy::Folded && earlier_outcome.is_some();
             let mut audited = Self {
@@ -197,7 +197,9 @@ impl AuditedCall {
                 owned.audit_trail.forget_changes();
             }
             if self.repetition != AuditRepetitionPolicy::Recorded && !is_repeated {
-                owned.audit_trail.remember(self.call, outside.clocks().now);
+                owned
+                    .audit_trail
+                    .remember(self.call, outside.clocks().monotonic_now);
             }
             Ok(())
         };
@@ -213,9 +215,9 @@ impl AuditedCall {
         let is_exempt_from_backup =
             self.repetition == AuditRepetitionPolicy::NotArchived && self.earlier_outcome.is_some();
         let change = AuditTrailChange {
-            written: vec![event],
-            removed,
-            needs_backup: !is_exempt_from_backup,
+            written_entries: vec![event],
+            removed_keys: removed,
+            needs_registry_backup: !is_exempt_from_backup,
         };
         Ok(owned.store.write(&StoreWrite::AuditTrail(change))?)
     }

@@ -31,11 +31,11 @@ impl Registry {
         let store = self.copied_store().await?;
         self.run(|owned, _| {
             let settings = owned.core.settings();
-            let key = match &settings.authority {
+            let key = match &settings.authority_signer {
                 AuthoritySigner::Key(key) => Some(key.clone()),
                 AuthoritySigner::Outside(_) => None,
             };
-            Ok((key, settings.appointment.clone(), store))
+            Ok((key, settings.authority_appointment.clone(), store))
         })
         .await
     }
@@ -63,13 +63,13 @@ impl Registry {
             let mut ticket = SnapshotReadTicket {
                 genesis_hash: chain.genesis_document.hash(),
                 readable_node_key: node,
-                issued_ms: owned.last_snapshot_ticket_ms,
+                issued_at_unix_ms: owned.last_snapshot_ticket_ms,
                 includes_old_blocks: blocks,
                 max_cpu_percent: cpu_percent,
-                appointment: settings.appointment.clone(),
+                authority_appointment: settings.authority_appointment.clone(),
                 signature: Signature::MISSING,
             };
-            ticket.signature = settings.authority.sign(&ticket.sign_bytes());
+            ticket.signature = settings.authority_signer.sign(&ticket.sign_bytes());
             Ok((urls, ticket))
         });
         let (urls, ticket) = issued.await?;

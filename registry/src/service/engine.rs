@@ -8,7 +8,7 @@ impl Registry {
     /// Returns the instances on record whose machines may not answer now.
     pub async fn instances(&self) -> Result<Vec<ListedInstance>, ServiceError> {
         self.run(|owned, _| {
-            let managed = owned.core.state().fleet.managed().values();
+            let managed = owned.core.state().managed_nodes.managed().values();
             Ok(managed.filter_map(ManagedNode::presumed_instance).collect())
         })
         .await
@@ -18,7 +18,12 @@ impl Registry {
     /// because a replica's successor takes the lease early.
     pub async fn holds_lease(&self) -> Result<bool, ServiceError> {
         self.confirm_writer().await?;
-        self.run(|owned, outside| Ok(owned.core.state().holds_lease(outside.clocks().now)))
-            .await
+        self.run(|owned, outside| {
+            Ok(owned
+                .core
+                .state()
+                .holds_lease(outside.clocks().monotonic_now))
+        })
+        .await
     }
 }

@@ -8,7 +8,7 @@ use super::{LockedState, Registry, ServiceError};
 /// The ballot that the lease names, and the keeper that waits for the next one.
 pub(super) struct LeaseWatch {
     ballot_in_lease: Option<Ballot>,
-    keeper_sender: oneshot::Sender<Ballot>,
+    lease_keeper_ballot_sender: oneshot::Sender<Ballot>,
 }
 
 impl Registry {
@@ -22,7 +22,7 @@ impl Registry {
         self.run(move |owned, _| {
             owned.lease_watch = Some(LeaseWatch {
                 ballot_in_lease,
-                keeper_sender,
+                lease_keeper_ballot_sender: keeper_sender,
             });
             owned.review_local_lease();
             Ok(())
@@ -42,7 +42,7 @@ impl LockedState {
         match self.core.lease().sync_local(watch.ballot_in_lease) {
             Some(wanted_ballot) if Some(wanted_ballot) != watch.ballot_in_lease => {
                 // An error means that the registry is ending.
-                let _ = watch.keeper_sender.send(wanted_ballot);
+                let _ = watch.lease_keeper_ballot_sender.send(wanted_ballot);
             }
             _ => self.lease_watch = Some(watch),
         }

@@ -34,7 +34,7 @@ impl Registry {
         let token = ValidatorToken {
             id: id.clone(),
             bound_node_key: request.bound_node_key,
-            expires_ms: wall_ms() + valid_for_s * 1_000,
+            expires_if_unused_at_ms: wall_ms() + valid_for_s * 1_000,
             used_by: None,
         };
         self.call(move |core, at| core.admin().issue_token(at, token))

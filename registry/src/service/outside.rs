@@ -42,7 +42,7 @@ pub(super) struct UnlockedState {
     pub(super) token_key: TokenDerivationKey,
     /// The ID of the token for the history readers that this process starts. No node can register
     /// with this token, because it is in no store.
-    pub(super) reader_token_id: TokenId,
+    pub(super) history_reader_token_id: TokenId,
     /// The program that signs for the authority, if the key is not in this process.
     pub(super) signing_command: Option<SigningCommand>,
     /// Limits how many directives are being signed at once.
@@ -88,8 +88,8 @@ impl UnlockedState {
             shared_join_token_file: setup.shared_join_token_file.clone(),
             admin_token: setup.admin_token.clone(),
             read_token: setup.read_token.clone(),
-            authority_key: setup.core_settings.authority.public(),
-            reader_token_id: TokenId::generate(),
+            authority_key: setup.core_settings.authority_signer.public(),
+            history_reader_token_id: TokenId::generate(),
             archiver_pid: AtomicU32::new(0),
             started_at: Instant::now(),
             started_at_unix_ms: wall_ms(),
@@ -112,7 +112,7 @@ impl UnlockedState {
     /// Reads the monotonic clock and the wall clock.
     pub(super) fn clocks(&self) -> ClockReadings {
         ClockReadings {
-            now: self.started_at.elapsed(),
+            monotonic_now: self.started_at.elapsed(),
             wall_ms: wall_ms(),
         }
     }
@@ -185,7 +185,7 @@ impl UnlockedState {
 
     /// Writes the join token into the file from which an operator copies it to other machines.
     pub(super) fn publish_join_token(&self, core: &RegistryCore) -> Result<(), SecretError> {
-        match core.state().tokens.join_token().cloned() {
+        match core.state().admission_tokens.join_token().cloned() {
             Some(id) => join_token::publish(
                 &self.token_key.token(id),
                 &self.join_token_file,

@@ -177,8 +177,12 @@ impl Registry {
 
     /// Signs the epoch record that awaits a signature, if there is one.
     async fn sign_record(&self, command: &SigningCommand) -> Result<(), ServiceError> {
-        let unsigned = self
-            .run(|owned, outside| Ok(owned.core.signing().unsigned_record(outside.clocks().now)));
+        let unsigned = self.run(|owned, outside| {
+            Ok(owned
+                .core
+                .signing()
+                .unsigned_record(outside.clocks().monotonic_now))
+        });
         let Some((number, message)) = unsigned.await? else {
             return Ok(());
         };

@@ -57,7 +57,7 @@ pub(super) fn log_answered_call(event: &Event, call: &AdminCall) {
         event = event.kind.as_str(),
         number = event.id,
         code = event.code,
-        actor = call.actor,
+        actor = call.caller_name,
         body = call.body,
         "{}",
         event.message

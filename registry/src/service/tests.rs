@@ -37,16 +37,16 @@ fn key(i: u8) -> KeyPair {
 
 fn setup(dir: &Path, genesis_nodes: usize) -> RegistrySetup {
     let rules = ClusterRules {
-        open_registration: true,
+        is_registration_open: true,
         approved_validator_keys: (1..=20).map(|i| key(i).public()).collect(),
         ..ClusterRules::for_validators(genesis_nodes)
     };
     RegistrySetup {
         core_settings: CoreSettings {
             rules,
-            genesis: GenesisTemplate::development(&ConsensusTiming::default()),
-            authority: key(99).into(),
-            appointment: None,
+            genesis_template: GenesisTemplate::development(&ConsensusTiming::default()),
+            authority_signer: key(99).into(),
+            authority_appointment: None,
         },
         token_key: TokenDerivationKey::derive(&key(99)),
         signing_command: None,
@@ -60,14 +60,14 @@ fn setup(dir: &Path, genesis_nodes: usize) -> RegistrySetup {
 
 fn request(i: u8) -> RegisterRequest {
     RegisterRequest {
-        node_id: Some(NodeId::numbered(i.into())),
+        requested_node_id: Some(NodeId::numbered(i.into())),
         wants_first_genesis_seat: i == 1,
         role: Role::Validator,
         volume_id: VolumeId([i; 16]),
-        incarnation: 1,
-        process_id: ProcessId([i; 16]),
+        node_start_count: 1,
+        random_run_id: ProcessId([i; 16]),
         genesis_hash: None,
-        epoch: None,
+        next_block_epoch: None,
         p2p_addresses: vec![format!("/dns4/node{i}/tcp/50051")],
         http_url: format!("http://node{i}:8080"),
         rpc_url: format!("http://node{i}:8545"),

@@ -38,10 +38,10 @@ pub(super) fn load(store: &Store) -> Result<BTreeMap<AuditKey, Event>, StoreErro
 }
 
 pub(super) fn write(batch: &mut StoreWriteBatch, change: &AuditTrailChange) {
-    for removed in &change.removed {
-        batch.remove(StoreTable::Meta, key(removed.id, &removed.time));
+    for removed in &change.removed_keys {
+        batch.remove(StoreTable::Meta, key(removed.event_id, &removed.event_time));
     }
-    for event in &change.written {
+    for event in &change.written_entries {
         batch.put_meta(&key(event.id, &event.time), event);
     }
 }

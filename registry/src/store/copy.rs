@@ -30,7 +30,8 @@ type Entries = Vec<(String, Box<RawValue>)>;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StoreCopy {
     /// Version of the store's layout.
-    format: u32,
+    #[serde(rename = "format")]
+    layout_version: u32,
     /// The authority's public key, once a registry was started on the store.
     pub authority: Option<PublicKey>,
     trees: BTreeMap<String, Entries>,
@@ -49,7 +50,7 @@ impl StoreCopy {
     }
 
     fn check_format(&self) -> Result<(), StoreError> {
-        match self.format {
+        match self.layout_version {
             FORMAT => Ok(()),
             found => Err(StoreError::Format { found }),
         }
@@ -101,7 +102,7 @@ impl Store {
             }
         }
         Ok(StoreCopy {
-            format: FORMAT,
+            layout_version: FORMAT,
             authority: self.authority()?,
             trees,
         })

@@ -41,9 +41,9 @@ pub(super) struct EmbeddedBackend {
     trees: Vec<Tree>,
     write_counter_file: WriteCounterFile,
     /// The number of durable writes according to the database.
-    writes_in_database: u64,
+    write_count_in_database: u64,
     /// The number of durable writes according to the counter file.
-    writes_in_counter: u64,
+    write_count_in_counter_file: u64,
     /// Declared last, so that it is dropped after the database.
     _unlock_waiter: UnlockWaiter,
 }
@@ -93,8 +93,8 @@ impl EmbeddedBackend {
             path: dir.to_owned(),
             syncer,
             trees,
-            writes_in_database,
-            writes_in_counter: counter.get().map_err(io_error)?,
+            write_count_in_database: writes_in_database,
+            write_count_in_counter_file: counter.get().map_err(io_error)?,
             write_counter_file: counter,
             _unlock_waiter: UnlockWaiter(File::open(dir.join("db")).map_err(io_error)?),
         })
@@ -102,7 +102,10 @@ impl EmbeddedBackend {
 
     /// Returns how many durable writes the database holds, and how many it should.
     pub(super) fn write_counts(&self) -> (u64, u64) {
-        (self.writes_in_database, self.writes_in_counter)
+        (
+            self.write_count_in_database,
+            self.write_count_in_counter_file,
+        )
     }
 
     fn error(&self, source: sled::Error) -> StoreError {
@@ -199,7 +202,10 @@ impl Backend for EmbeddedBackend {
     }
 
     fn apply(&mut self, batch: StoreWriteBatch, durability: Durability) -> Result<(), StoreError> {
-        let count = self.writes_in_database.max(self.writes_in_counter) + 1;
+        let count = self
+            .write_count_in_database
+            .max(self.write_count_in_counter_file)
+            + 1;
         let applied = self.trees.as_slice().transaction(|trees| {
             if durability == Durability::Now {
                 trees[StoreTable::VARIANTS.len()].insert(WRITES, &count.to_le_bytes())?;
@@ -219,8 +225,8 @@ impl Backend for EmbeddedBackend {
                 Err(error)
             }
             (Ok(()), Durability::Now) => {
-                self.writes_in_database = count;
-                self.writes_in_counter = count;
+                self.write_count_in_database = count;
+                self.write_count_in_counter_file = count;
                 self.syncer
                     .sync()
                     .and_then(|()| Ok(self.write_counter_file.set(count)?))

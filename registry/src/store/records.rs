@@ -20,30 +20,31 @@ use super::{
 pub(super) struct StoredRecord {
     /// What every release reads: the record, or its stand-in.
     #[serde(flatten)]
-    for_all_releases: SignedRecord,
+    record_or_stand_in: SignedRecord,
     /// The record, if the other field holds its stand-in.
     #[serde(rename = "proposed", default, skip_serializing_if = "Option::is_none")]
-    hidden_record: Option<SignedRecord>,
+    record_behind_stand_in: Option<SignedRecord>,
 }
 
 impl StoredRecord {
     fn new(signed: &SignedRecord, is_hidden: bool) -> Self {
         Self {
-            for_all_releases: if is_hidden {
+            record_or_stand_in: if is_hidden {
                 stand_in(signed)
             } else {
                 signed.clone()
             },
-            hidden_record: is_hidden.then(|| signed.clone()),
+            record_behind_stand_in: is_hidden.then(|| signed.clone()),
         }
     }
 
     pub(super) fn number(&self) -> Epoch {
-        self.for_all_releases.record.number
+        self.record_or_stand_in.record.number
     }
 
     pub(super) fn into_record(self) -> SignedRecord {
-        self.hidden_record.unwrap_or(self.for_all_releases)
+        self.record_behind_stand_in
+            .unwrap_or(self.record_or_stand_in)
     }
 }
 
@@ -57,11 +58,11 @@ fn stand_in(signed: &SignedRecord) -> SignedRecord {
     });
     let record = EpochRecord {
         kind: RecordKind::Planned,
-        expiry_height: Some(real.base_height),
+        expiry_height: Some(real.starts_after_height),
         ownership: ownership.map(Box::new),
         ..real.clone()
     };
-    record.with_signature(signed.signature)
+    record.with_signature(signed.authority_signature)
 }
 
 /// Returns the key of a record in its table.
@@ -113,5 +114,5 @@ fn hidden_record(store: &Store, number: Epoch) -> Result<Option<SignedRecord>, S
     let Some(bytes) = store.backend.get(StoreTable::Records, &key(number))? else {
         return Ok(None);
     };
-    Ok(decode::<StoredRecord>("records", &bytes)?.hidden_record)
+    Ok(decode::<StoredRecord>("records", &bytes)?.record_behind_stand_in)
 }

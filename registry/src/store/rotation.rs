@@ -108,7 +108,7 @@ fn prepare(
     let document = genesis.read()?;
 
     let authorities = document.axolotl().authorities();
-    let in_force = stored.epoch_records.get(&stored.epoch_state.in_force);
+    let in_force = stored.epoch_records.get(&stored.epoch_state.epoch_in_force);
     let owners = in_force
         .unwrap_or(&genesis.genesis_epoch_record)
         .record
@@ -128,7 +128,7 @@ fn prepare(
     let known_appointments: Vec<&Appointment> = stored
         .epoch_records
         .values()
-        .filter_map(|signed| signed.appointment.as_deref())
+        .filter_map(|signed| signed.authority_appointment.as_deref())
         .chain(stored_appointment.as_deref())
         .chain(own.filter(|own| Some(own.authority_key) == stored.authority_key))
         .collect();
@@ -179,7 +179,7 @@ fn check_no_change_in_progress(stored: &StoreContents) -> Result<(), RotationErr
 
     stored
         .epoch_state
-        .pending
+        .pending_epoch
         .map_or(Ok(()), |epoch| Err(RotationError::Pending(epoch)))
 }
 

@@ -36,16 +36,21 @@ pub(crate) const HEAD: &str = "head";
 /// What standbys need to know of the store, without loading it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    created_ms: u64,
-    format: Option<u32>,
+    #[serde(rename = "created_ms")]
+    created_at_unix_ms: u64,
+    #[serde(rename = "format")]
+    layout_version: Option<u32>,
     has_chain: bool,
     /// Whether the journal is committed.
-    journal: bool,
+    #[serde(rename = "journal")]
+    is_journal_committed: bool,
     /// Number of batches that changed something.
-    pub changes: u64,
+    #[serde(rename = "changes")]
+    pub change_batch_count: u64,
     /// The writer's lease and the last write before this one, by which a writer recognises its
     /// write after a timeout.
-    after: (LeaseId, Revision),
+    #[serde(rename = "after")]
+    writer_lease_and_previous_revision: (LeaseId, Revision),
 }
 
 impl Head {
@@ -59,15 +64,15 @@ impl Head {
 
     /// Fails unless the store can be used.
     pub fn check(&self, etcd: &Etcd) -> Result<(), StoreError> {
-        check_format(self.format, etcd.to_string())
+        check_format(self.layout_version, etcd.to_string())
     }
 
     pub(crate) fn position(&self, cluster: u64, last_write: Revision) -> StorePosition {
         StorePosition {
             etcd_cluster_id: cluster,
-            created_ms: self.created_ms,
+            store_created_unix_ms: self.created_at_unix_ms,
             last_write_revision: last_write,
-            has_chain: self.has_chain,
+            has_genesis: self.has_chain,
         }
     }
 }
@@ -83,10 +88,10 @@ pub struct SharedTables {
     unapplied_changes: Changes,
     writer: Option<EtcdTermWriter>,
     /// Whether each batch starts a new history.
-    starts_new_history: bool,
+    each_batch_starts_new_history: bool,
     /// Transactions left before a test interrupts the writer.
     #[cfg(test)]
-    transactions_until_failure: Option<u64>,
+    transactions_until_injected_failure: Option<u64>,
 }
 
 impl SharedTables {
@@ -106,7 +111,7 @@ impl SharedTables {
         ];
         let (cluster, [head, tables, journal]) = etcd.read_large(reads).await?;
         let (head, last_write) = Head::read(&head)?;
-        let unapplied_changes = if head.journal {
+        let unapplied_changes = if head.is_journal_committed {
             layout::unstage(journal)
         } else {
             Changes::new()
@@ -119,9 +124,9 @@ impl SharedTables {
             in_memory_tables: layout::assemble(tables, &unapplied_changes)?,
             unapplied_changes,
             writer: None,
-            starts_new_history: false,
+            each_batch_starts_new_history: false,
             #[cfg(test)]
-            transactions_until_failure: None,
+            transactions_until_injected_failure: None,
         })
     }
 
@@ -144,7 +149,7 @@ impl SharedTables {
     #[must_use]
     pub fn superseding(self) -> Self {
         Self {
-            starts_new_history: true,
+            each_batch_starts_new_history: true,
             ..self
         }
     }
@@ -152,13 +157,13 @@ impl SharedTables {
     /// Makes every transaction after this many fail.
     #[cfg(test)]
     pub(super) fn failing_after(mut self, transactions: u64) -> Self {
-        self.transactions_until_failure = Some(transactions);
+        self.transactions_until_injected_failure = Some(transactions);
         self
     }
 
     fn commit(&mut self, ops: Vec<EtcdOperation>) -> Result<(), StoreError> {
         #[cfg(test)]
-        if let Some(remaining) = &mut self.transactions_until_failure {
+        if let Some(remaining) = &mut self.transactions_until_injected_failure {
             *remaining = remaining.checked_sub(1).ok_or(StoreError::Deposed)?;
         }
         let writer = self.writer.as_ref().ok_or(StoreError::Deposed)?;
@@ -173,14 +178,14 @@ impl SharedTables {
 
     /// Applies the committed journal, if there is one.
     fn finish_journal(&mut self) -> Result<(), StoreError> {
-        if !self.head.journal {
+        if !self.head.is_journal_committed {
             return Ok(());
         }
         for ops in layout::transactions(layout::applying(&self.unapplied_changes)) {
             self.commit(ops)?;
         }
 
-        self.head.journal = false;
+        self.head.is_journal_committed = false;
         self.unapplied_changes.clear();
         self.commit(vec![EtcdOperation::delete_all(JOURNAL)])
     }
@@ -189,12 +194,12 @@ impl SharedTables {
     fn head_after(&self, batch: &StoreWriteBatch) -> Result<Head, StoreError> {
         let change = |name: &str| batch.0.get(&(StoreTable::Meta, name.as_bytes().to_vec()));
         let mut head = self.head;
-        head.changes += u64::from(!batch.0.is_empty());
-        if self.starts_new_history {
-            head.created_ms = wall_ms().max(head.created_ms + 1);
+        head.change_batch_count += u64::from(!batch.0.is_empty());
+        if self.each_batch_starts_new_history {
+            head.created_at_unix_ms = wall_ms().max(head.created_at_unix_ms + 1);
         }
         if let Some(format) = change("format") {
-            head.format = format.as_ref().map(|v| decode("meta", v)).transpose()?;
+            head.layout_version = format.as_ref().map(|v| decode("meta", v)).transpose()?;
         }
         if let Some(genesis) = change("genesis") {
             head.has_chain = genesis.is_some();
@@ -249,7 +254,7 @@ impl Backend for SharedTables {
 
             // Setting the flag in the head commits the whole journal atomically.
             self.head = Head {
-                journal: true,
+                is_journal_committed: true,
                 ..head
             };
             self.unapplied_changes = changes;

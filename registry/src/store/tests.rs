@@ -65,8 +65,8 @@ fn release_0_6_can_read_epoch_records_until_the_chain_requires_a_newer_release()
     };
     let signed = record.sign(&chain, &KeyPair::from_seed(&[1; 32]));
     let state = |in_force, pending: Option<u64>| StoredEpochState {
-        in_force: Epoch(in_force),
-        pending: pending.map(Epoch),
+        epoch_in_force: Epoch(in_force),
+        pending_epoch: pending.map(Epoch),
     };
 
     let dir = tempfile::tempdir().unwrap();
@@ -131,7 +131,7 @@ fn the_registry_start_counter_increases_and_the_store_cannot_be_opened_twice() {
         let start = begin_start(&mut store, id, 5);
         assert_eq!(start.start_number, u64::from(expected));
         // The clock stands still, or was set back: the time of a start grows all the same.
-        assert_eq!(start.at_ms, 4 + u64::from(expected));
+        assert_eq!(start.started_at_ms, 4 + u64::from(expected));
         assert!(Store::open(dir.path()).is_err());
     }
     let store = Store::open(dir.path()).unwrap();
@@ -177,7 +177,7 @@ fn ledger(ballot: Ballot) -> RecoveryBallotState {
     RecoveryBallotState::default().with_intent(RecoveryIntent {
         ballot,
         seal_through_epoch: Epoch(0),
-        has_ordered_seal: false,
+        has_ordered_validators_to_seal: false,
         is_checking_for_unsealed_quorum: false,
         assumes_honest_survivors: false,
         accepts_block_loss: false,
@@ -201,17 +201,17 @@ fn a_recovery_record_is_written_once_and_only_by_the_newest_recovery_attempt() {
         record.sign(&chain, &KeyPair::from_seed(&[9; 32]))
     };
     let epoch = |number| StoredEpochState {
-        in_force: Epoch(0),
-        pending: Some(Epoch(number)),
+        epoch_in_force: Epoch(0),
+        pending_epoch: Some(Epoch(number)),
     };
     let (old, new) = (
         Ballot {
-            registry_start: start(1, 1),
-            attempt: 1,
+            opening_registry_run: start(1, 1),
+            attempt_number: 1,
         },
         Ballot {
-            registry_start: start(1, 1),
-            attempt: 2,
+            opening_registry_run: start(1, 1),
+            attempt_number: 2,
         },
     );
     store.write(&StoreWrite::BallotState(ledger(new))).unwrap();
@@ -236,7 +236,7 @@ fn a_recovery_record_is_written_once_and_only_by_the_newest_recovery_attempt() {
         stored.ballot_state.current_attempt, None,
         "closed in the same transaction"
     );
-    assert_eq!(stored.epoch_state.pending, Some(Epoch(1)));
+    assert_eq!(stored.epoch_state.pending_epoch, Some(Epoch(1)));
     let again = store.write(&recovered(new));
     assert!(
         matches!(
@@ -257,13 +257,13 @@ fn a_takeover_adds_another_registrys_start_records_and_keeps_the_stores_own() {
     // The foreign start has the counter of an own one.
     let added = [start(1, 2), start(2, 3)];
     let next = Ballot {
-        registry_start: added[1],
-        attempt: 1,
+        opening_registry_run: added[1],
+        attempt_number: 1,
     };
     let starts = added.map(|start| StoredRegistryStart {
         start_number: start.start_number,
-        id: start.id,
-        at_ms: 6,
+        random_id: start.id,
+        started_at_ms: 6,
     });
     let taken = StoreWrite::TakeOver {
         new_registry_starts: starts.to_vec(),

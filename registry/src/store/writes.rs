@@ -80,7 +80,7 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<StoreWriteB
         StoreWrite::Maintenance(Some(reservation)) => batch.put_meta("maintenance", reservation),
         StoreWrite::Maintenance(None) => batch.remove(StoreTable::Meta, "maintenance"),
         StoreWrite::Epoch(epoch) => {
-            records::reveal(&mut batch, store, epoch.in_force)?;
+            records::reveal(&mut batch, store, epoch.epoch_in_force)?;
             batch.put_meta("epoch", epoch);
         }
         StoreWrite::Record { signed, epoch } => {
@@ -89,11 +89,11 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<StoreWriteB
                 &records::key(signed.record.number),
                 "records",
             )?;
-            records::put(&mut batch, signed, epoch.in_force);
+            records::put(&mut batch, signed, epoch.epoch_in_force);
             batch.put_meta("epoch", epoch);
         }
         StoreWrite::LearnedRecord { signed, epoch } => {
-            records::put(&mut batch, signed, epoch.in_force);
+            records::put(&mut batch, signed, epoch.epoch_in_force);
             batch.put_meta("epoch", epoch);
         }
         StoreWrite::RecoveryRecord {
@@ -111,7 +111,7 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<StoreWriteB
                 &records::key(signed.record.number),
                 "records",
             )?;
-            records::put(&mut batch, signed, epoch.in_force);
+            records::put(&mut batch, signed, epoch.epoch_in_force);
             batch.put_meta("epoch", epoch);
             batch.put_meta(BALLOT_STATE_KEY, &ballot_state.without_intent());
         }
@@ -159,7 +159,7 @@ pub(super) fn matters_to_restore(write: &StoreWrite, store: &Store) -> bool {
             false
         }
         StoreWrite::Nodes(records) => records.iter().any(differs_beyond_measurements),
-        StoreWrite::AuditTrail(change) => change.needs_backup,
+        StoreWrite::AuditTrail(change) => change.needs_registry_backup,
         _ => true,
     }
 }

@@ -275,8 +275,8 @@ pub(crate) fn request_faults() -> Vec<Notice> {
 
 pub(super) fn missing_owners() -> axolotl_registry_core::types::owner_refusal::MissingOwners {
     axolotl_registry_core::types::owner_refusal::MissingOwners {
-        owners: vec!["acme".parse().unwrap(), "birch".parse().unwrap()],
-        remaining_seats: 2,
-        quorum: 3,
+        unreachable_owners: vec!["acme".parse().unwrap(), "birch".parse().unwrap()],
+        seats_of_other_owners: 2,
+        seats_needed_for_quorum: 3,
     }
 }

@@ -517,7 +517,7 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
         ClusterEvent::TokenIssued { id: token() },
         ClusterEvent::TokenRevoked { id: token() },
         ClusterEvent::AdminCall(axolotl_registry_core::types::admin_call::AdminCall {
-            actor: "ann".into(),
+            caller_name: "ann".into(),
             method: "POST".into(),
             path: "/scale".into(),
             ..Default::default()

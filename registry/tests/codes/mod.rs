@@ -115,8 +115,8 @@ fn ballot() -> Ballot {
         id,
     };
     Ballot {
-        registry_start: start,
-        attempt: 1,
+        opening_registry_run: start,
+        attempt_number: 1,
     }
 }
 

@@ -19,7 +19,7 @@ pub(crate) fn milestones() -> Vec<Notice> {
         RecoveryMilestone::QuorumReturned,
         RecoveryMilestone::SealFound,
         RecoveryMilestone::SealOrdered(RecoveryQuorumCounts {
-            epoch,
+            replaced_epoch: epoch,
             old_validators: 4,
             old_quorum: 3,
             survivors: 2,
@@ -62,7 +62,7 @@ pub(crate) fn milestones() -> Vec<Notice> {
 }
 
 pub(crate) fn summaries() -> Vec<Notice> {
-    let objection = |node, why| NodeObjection { node, why };
+    let objection = |node, why| NodeObjection { node, reason: why };
     notices([
         RecoverySummary::AwaitingHeartbeats,
         RecoverySummary::QuorumMissing,

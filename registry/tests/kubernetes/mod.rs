@@ -29,12 +29,12 @@ fn options(address: std::net::SocketAddr) -> KubernetesOptions {
         volume_size: "1Gi".to_owned(),
         volume_expansion_limit_bytes: None,
         volume_access_mode: "ReadWriteOnce".to_owned(),
-        pod_memory: "512Mi".to_owned(),
-        cpu_limit: None,
+        pod_memory_size: "512Mi".to_owned(),
+        cpu_limit_cores: None,
         may_use_ipv6: false,
         has_cluster_assigned_user_ids: false,
         name_prefix: "t-".to_owned(),
-        store_id: "own".to_owned(),
+        registry_store_id: "own".to_owned(),
         registry_url: "http://registry:9090".to_owned(),
         token_derivation_key: TokenDerivationKey::derive(&KeyPair::generate()),
         extra_node_environment: Vec::new(),
@@ -212,7 +212,7 @@ async fn a_file_that_a_setting_names_reaches_each_new_pod() {
     let path = directory.path().join("token");
     let file = NodeFile {
         is_hot_reloaded: false,
-        variable_name: "RPC_TOKEN_FILE".to_owned(),
+        environment_variable_name: "RPC_TOKEN_FILE".to_owned(),
         source_path: path.clone(),
     };
     let with_file = KubernetesOptions {
@@ -282,21 +282,21 @@ async fn a_node_with_outdated_settings_gets_the_current_ones_after_a_kill_or_pod
 async fn the_lease_passes_the_previous_holders_recovery_ballot_to_the_next_holder() {
     let bench = Bench::new().await;
     let ballot = |counter| Ballot {
-        registry_start: RegistryStart {
+        opening_registry_run: RegistryStart {
             start_number: counter,
             id: StartId([7; 16]),
         },
-        attempt: 1,
+        attempt_number: 1,
     };
     let (first, second) = (ballot(1), ballot(2));
-    let mut lease = bench.runtime.lease(first.registry_start);
+    let mut lease = bench.runtime.lease(first.opening_registry_run);
     // Another start may have acted before this renewal.
     let taken = lease.renew(0, Some(first)).await.unwrap();
     assert_eq!((taken.is_held, taken.ballot), (true, None));
     let renewed = lease.renew(0, Some(first)).await.unwrap();
     assert_eq!(renewed.ballot, Some(first));
     lease.release().await.unwrap();
-    let mut next = bench.runtime.lease(second.registry_start);
+    let mut next = bench.runtime.lease(second.opening_registry_run);
     let taken = next.renew(0, Some(second)).await.unwrap();
     assert_eq!((taken.is_held, taken.ballot), (true, Some(first)));
 }

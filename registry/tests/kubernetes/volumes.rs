@@ -114,7 +114,7 @@ async fn the_registry_warns_once_until_the_storage_class_lets_nearly_full_volume
             let free = if i <= 2 { 2 * GIB } else { 10 * GIB / 3 };
             let resources = json!({ "cpu_percent": 0, "memory_bytes": 0, "disk_free_bytes": free, "disk_total_bytes": 10 * GIB });
             let beat = Heartbeat {
-                resources: serde_json::from_value(resources).unwrap(),
+                resource_usage: serde_json::from_value(resources).unwrap(),
                 ..beat(i, seq.fetch_add(1, Ordering::Relaxed), 100)
             };
             api.beat(&key(i), &beat).await;

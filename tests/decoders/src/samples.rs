@@ -99,11 +99,11 @@ fn chain() -> ChainRef {
 
 pub(crate) fn ballot() -> Ballot {
     Ballot {
-        registry_start: RegistryStart {
+        opening_registry_run: RegistryStart {
             start_number: 3,
             id: StartId([1; 16]),
         },
-        attempt: 2,
+        attempt_number: 2,
     }
 }
 
@@ -143,7 +143,7 @@ fn certificate() -> CommitCertificate {
 fn statement() -> SignedSealStatement {
     let statement = SealStatement {
         author: key(1).public(),
-        volume: VolumeId([1; 16]),
+        volume_id: VolumeId([1; 16]),
         sealed_epoch: Epoch(1),
         ballot: ballot(),
         head_height: Height(6),
@@ -166,9 +166,9 @@ fn draft() -> EpochRecord {
         kind: RecordKind::Recovery,
         predecessor_hash: Hash([8; 32]),
         members: (1..=4).map(member).collect(),
-        base_height: Height(7),
+        starts_after_height: Height(7),
         expiry_height: None,
-        handover: Some(Box::new(EpochHandover {
+        lost_epoch_handover: Some(Box::new(EpochHandover {
             ballot: ballot(),
             seal_statements: vec![statement()],
             base_block_hash: BLOCK,
@@ -211,7 +211,7 @@ pub(crate) fn records() -> Vec<Vec<u8>> {
         }))),
         RecordKind::Params(ParamsChange::Set(Box::new(ParamsRequest {
             new_values: ParamsUpdate {
-                account_rules: Some(AccountAddress([8; 20])),
+                account_rules_contract: Some(AccountAddress([8; 20])),
                 ..ParamsUpdate::default()
             },
             activation_height: None,
@@ -220,7 +220,7 @@ pub(crate) fn records() -> Vec<Vec<u8>> {
     ];
     let signed = kinds.map(|kind| {
         let mut record = draft();
-        (record.kind, record.handover) = (kind, None);
+        (record.kind, record.lost_epoch_handover) = (kind, None);
         record.sign(&chain(), &key(9))
     });
     let owned = owned_draft().sign(&chain(), &key(9));
@@ -387,12 +387,12 @@ pub(crate) fn status() -> Vec<Vec<u8>> {
         height: Height(7),
         head_hash: BLOCK,
         epoch: Epoch(1),
-        oldest_height: Height(1),
+        oldest_held_height: Height(1),
         sealed_epoch: Some(Epoch(0)),
-        is_unfit: false,
-        version: "axolotl/0.1.0".to_owned(),
+        is_unfit_to_vote: false,
+        software_version: "axolotl/0.1.0".to_owned(),
         receiver_highest_vote: Some(borsh(&vote()).into()),
-        receiver_seal: Some(Bytes::from_static(&[7; 72])),
+        receiver_sealed_note: Some(Bytes::from_static(&[7; 72])),
     })]
 }
 
@@ -404,12 +404,12 @@ pub(crate) fn sync_response() -> Vec<Vec<u8>> {
     let decided = SyncBlock {
         records: Vec::new(),
         encoded_block: blocks().swap_remove(0).into(),
-        proof: FinalityProof::Certificate(certificate()),
+        finality_proof: FinalityProof::Certificate(certificate()),
     };
     let adopted = SyncBlock {
         records: vec![record()],
         encoded_block: blocks().swap_remove(1).into(),
-        proof: FinalityProof::Record(Box::new(record())),
+        finality_proof: FinalityProof::Record(Box::new(record())),
     };
     vec![network::encode_sync_response(vec![decided, adopted])]
 }
@@ -439,7 +439,7 @@ pub(crate) fn snapshot_requests() -> Vec<Vec<u8>> {
 fn served_block() -> ServedBlock {
     ServedBlock {
         epoch_records: vec![record()],
-        block: blocks().swap_remove(1),
+        encoded_block: blocks().swap_remove(1),
         proof: FinalityProof::Certificate(certificate()),
     }
 }
@@ -472,7 +472,13 @@ pub(crate) fn announcements() -> Vec<Vec<u8>> {
 pub(crate) fn feed_frames() -> Vec<Vec<u8>> {
     let frames = [(true, Vec::new()), (false, vec![served_block()])];
     frames
-        .map(|(is_at_head, blocks)| BlockFeedFrame { is_at_head, blocks }.encode())
+        .map(|(is_at_head, blocks)| {
+            BlockFeedFrame {
+                is_sender_at_head: is_at_head,
+                blocks,
+            }
+            .encode()
+        })
         .into()
 }
 
@@ -618,7 +624,7 @@ pub(crate) fn checkpoint() -> Vec<Vec<u8>> {
         validator_sets: BTreeMap::from([(set.epoch(), set)]),
         newest_epoch_starts_at_next_block: true,
         record_due_in_next_block: Some(record()),
-        authority_generation: 1,
+        highest_authority_generation: 1,
     };
     vec![checkpoint.encode()]
 }
@@ -630,12 +636,12 @@ pub(crate) fn staged() -> Vec<Vec<u8>> {
 pub(crate) fn promises() -> Vec<Vec<u8>> {
     let lasting = borsh(&PromisesToRegistry {
         provisional_appointment: None,
-        accepted_registry_start: Some(ballot().registry_start),
+        accepted_registry_run: Some(ballot().opening_registry_run),
         promised_ballot: Some(ballot()),
         authority_generation: 1,
     });
     let appointment = (1_u64, key(1).public(), Epoch(2));
-    let tail = borsh(&(appointment, Some(ballot().registry_start), 0_u64));
+    let tail = borsh(&(appointment, Some(ballot().opening_registry_run), 0_u64));
     vec![[&lasting[..], &tail].concat(), lasting]
 }
 
@@ -666,7 +672,7 @@ pub(crate) fn control_answer() -> Vec<Vec<u8>> {
         directive_number: 7,
         refusal: Some(refused),
         recovery_answer: Some(Box::new(RecoveryAnswer {
-            newest_registry_start: Some(ballot().registry_start),
+            newest_registry_start: Some(ballot().opening_registry_run),
             promised_ballot: Some(ballot()),
             newer_epoch_record: Some(Box::new(record())),
             seal_statement: Some(Box::new(statement())),
@@ -695,7 +701,7 @@ pub(crate) fn directives() -> Vec<Vec<u8>> {
 pub(crate) fn stored_genesis() -> Vec<Vec<u8>> {
     vec![text(&StoredGenesis {
         document: genesis(),
-        hash: None,
+        full_document_hash: None,
         genesis_epoch_record: record(),
     })]
 }

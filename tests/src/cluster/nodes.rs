@@ -180,12 +180,12 @@ impl Cluster {
             .find(|node| node.peer_id == key.peer_id());
         let node = node.with_context(|| format!("the registry knows no {key}"))?;
         ensure!(
-            node.voting && node.incarnation >= start,
+            node.is_voting && node.node_start_count >= start,
             "{} is {:?} in its start {}; votes: {}",
             node.id,
             node.state,
-            node.incarnation,
-            node.voting
+            node.node_start_count,
+            node.is_voting
         );
         Ok(())
     }
@@ -197,7 +197,7 @@ impl Cluster {
     pub async fn crash(&mut self, label: &str) -> anyhow::Result<()> {
         self.refresh().await?;
         let key = self.key_of(label)?;
-        let next_start = self.node(label)?.incarnation + 1;
+        let next_start = self.node(label)?.node_start_count + 1;
         self.kill(label).await?;
         let this = &*self;
         wait::until(&format!("{label} to vote again"), START, async || {

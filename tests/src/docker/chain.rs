@@ -63,7 +63,7 @@ impl DockerCluster {
         wait::until(what, SETTLE_TIMEOUT, async || {
             let labels = self.validators().await?;
             let status = self.status().await?;
-            let voting = status.nodes.values().filter(|node| node.voting).count();
+            let voting = status.nodes.values().filter(|node| node.is_voting).count();
             ensure!(
                 holds(&labels) && voting == labels.len(),
                 "{labels:?}, {voting} vote, about {:?}, recovery {:?}, decided {:?}",

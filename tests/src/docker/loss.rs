@@ -105,10 +105,10 @@ impl<'a> Loss<'a> {
             let record = signed.record.clone();
             let head = client.block_number().await?;
             ensure!(
-                head > record.base_height.0,
+                head > record.starts_after_height.0,
                 "{witness} is at {head}, epoch {} begins above {}",
                 record.number,
-                record.base_height
+                record.starts_after_height
             );
             Ok(Found {
                 record,

@@ -87,7 +87,7 @@ async fn start_and_stop() -> anyhow::Result<Duration> {
     let status: StatusResponse = cluster.status().await?;
     ensure!(status.healthy_nodes == 4, "{status:?}");
     ensure!(
-        status.total_nodes == 4 && status.consensus_possible,
+        status.total_nodes == 4 && status.is_consensus_possible,
         "{status:?}"
     );
     let discovered: DiscoverResponse = cluster.discover().await?;

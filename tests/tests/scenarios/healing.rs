@@ -200,7 +200,7 @@ async fn crash_three_times(deadline: Duration) -> anyhow::Result<()> {
     for crash in 1..=2 {
         let key = cluster.key_of("node2")?;
         let begun = Instant::now();
-        let next = cluster.node("node2")?.incarnation + 1;
+        let next = cluster.node("node2")?.node_start_count + 1;
         cluster.kill("node2").await?;
         let this = &cluster;
         wait::until("node2 to vote again", deadline, async || {

@@ -378,7 +378,7 @@ mod system {
         let voting = async |count: usize, gone: &[&str]| {
             let answer = direct.get(format!("{registry}/status")).send().await?;
             let status: StatusResponse = answer.json().await?;
-            let voting = status.nodes.values().filter(|node| node.voting);
+            let voting = status.nodes.values().filter(|node| node.is_voting);
             let labels: Vec<&str> = voting.map(|node| node.id.as_str()).collect();
             ensure!(
                 labels.len() == count && !gone.iter().any(|label| labels.contains(label)),

@@ -390,13 +390,13 @@ impl Archive {
         };
 
         let holdings = HeldBlocks {
-            oldest_block: contents.oldest_block(),
+            oldest_block_height: contents.oldest_block(),
             chain_end: history.position(),
         };
         let base = Base {
             id,
-            taken,
-            holdings,
+            started_at_unix_secs: taken,
+            held_blocks: holdings,
         };
 
         // Refuse a base from a fork: retention would let it displace the true bases.
@@ -404,7 +404,8 @@ impl Archive {
             .fork()
             .as_ref()
             .map(|proof| ArchiveError::Forked(proof.height()));
-        if let Some(error) = known_fork.or_else(|| compare(self, &base.holdings.chain_end).err()) {
+        if let Some(error) = known_fork.or_else(|| compare(self, &base.held_blocks.chain_end).err())
+        {
             let _ = self.store.delete(vec![name]);
             return Err(error);
         }
@@ -428,14 +429,14 @@ impl Archive {
     }
 
     pub(crate) fn put_manifest(&self, manifest: &Manifest) -> Result<(), ArchiveError> {
-        self.write_all(&manifest.base.manifest_name(), &json(manifest))
+        self.write_all(&manifest.base_snapshot.manifest_name(), &json(manifest))
     }
 
     pub(crate) fn manifest(&self, name: &str) -> Result<Manifest, ArchiveError> {
         let bytes = self.read_all(self.store.download(name)?)?;
         let manifest =
             Manifest::parse(&bytes).map_err(|error| ArchiveError::damaged(name, error))?;
-        if manifest.base.manifest_name() != name {
+        if manifest.base_snapshot.manifest_name() != name {
             return Err(ArchiveError::damaged(name, "it was renamed"));
         }
         Ok(manifest)
@@ -531,7 +532,11 @@ impl Archive {
             }
         }
 
-        for Manifest { base, .. } in &catalog.manifests {
+        for Manifest {
+            base_snapshot: base,
+            ..
+        } in &catalog.manifests
+        {
             if self.damaged_bases().contains(&base.id) {
                 continue;
             }
@@ -770,7 +775,7 @@ impl Archive {
                 read => return Ok(Some(read?.0)),
             }
         }
-        Ok(base.map(|base| base.holdings.chain_end.clone()))
+        Ok(base.map(|base| base.held_blocks.chain_end.clone()))
     }
 }
 

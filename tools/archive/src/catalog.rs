@@ -35,7 +35,7 @@ pub struct TimelineId {
     pub first_epoch: Epoch,
     /// The first bytes of the hash of its first epoch record. They distinguish two restarts that
     /// have the same number.
-    record_hash_prefix: u64,
+    first_epoch_record_hash_prefix: u64,
 }
 
 impl From<Timeline> for TimelineId {
@@ -48,7 +48,7 @@ impl From<Timeline> for TimelineId {
             .map_or(0, u64::from_be_bytes);
         Self {
             first_epoch: timeline.first_epoch,
-            record_hash_prefix,
+            first_epoch_record_hash_prefix: record_hash_prefix,
         }
     }
 }
@@ -59,7 +59,7 @@ impl TimelineId {
         let (epoch, record) = text.split_once('-')?;
         Some(Self {
             first_epoch: Epoch(epoch.parse().ok()?),
-            record_hash_prefix: u64::from_str_radix(record, 16).ok()?,
+            first_epoch_record_hash_prefix: u64::from_str_radix(record, 16).ok()?,
         })
     }
 
@@ -88,7 +88,7 @@ impl fmt::Display for TimelineId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = disowned::timeline_name(
             self.first_epoch,
-            format_args!("{:016x}", self.record_hash_prefix),
+            format_args!("{:016x}", self.first_epoch_record_hash_prefix),
         );
         f.write_str(&name)
     }
@@ -210,9 +210,11 @@ pub struct Base {
     /// The ID in the names of its snapshot and its manifest.
     pub id: String,
     /// When it was started, seconds since 1970.
-    pub taken: u64,
+    #[serde(rename = "taken")]
+    pub started_at_unix_secs: u64,
     /// Its blocks.
-    pub holdings: HeldBlocks,
+    #[serde(rename = "holdings")]
+    pub held_blocks: HeldBlocks,
 }
 
 impl Base {
@@ -241,17 +243,17 @@ impl Base {
 
     /// Returns the height of its state.
     pub fn height(&self) -> Height {
-        self.holdings.chain_end.height
+        self.held_blocks.chain_end.height
     }
 
     /// Returns the heights of its blocks.
     pub fn blocks(&self) -> BlockRanges {
-        BlockRanges::of(self.holdings.oldest_block, self.height())
+        BlockRanges::of(self.held_blocks.oldest_block_height, self.height())
     }
 
     /// Returns its timeline.
     pub fn timeline(&self) -> TimelineId {
-        self.holdings.chain_end.timelines.current().into()
+        self.held_blocks.chain_end.timelines.current().into()
     }
 }
 
@@ -274,7 +276,10 @@ impl RestoreRoute {
 
     /// Returns the blocks in its base and its segments.
     pub fn blocks(&self) -> BlockRanges {
-        BlockRanges::of(self.base_snapshot.holdings.oldest_block, self.end())
+        BlockRanges::of(
+            self.base_snapshot.held_blocks.oldest_block_height,
+            self.end(),
+        )
     }
 
     /// Returns the hash of its last block, unless that lies inside a segment.
@@ -283,7 +288,7 @@ impl RestoreRoute {
             Some((segment, last)) => {
                 (segment.last_height == *last).then_some(segment.last_block_hash)
             }
-            None => Some(self.base_snapshot.holdings.chain_end.hash),
+            None => Some(self.base_snapshot.held_blocks.chain_end.hash),
         }
     }
 }
@@ -383,7 +388,7 @@ impl ArchiveCatalog {
         };
 
         let mut own = BlockCopies::default();
-        own.add(PACKS, self.packed(&lowest.holdings.chain_end.timelines));
+        own.add(PACKS, self.packed(&lowest.held_blocks.chain_end.timelines));
         for base in own_bases {
             own.add(&base.id, base.blocks());
         }
@@ -404,10 +409,10 @@ impl ArchiveCatalog {
     /// Returns the bases that a chain went through, the lowest first.
     pub fn bases_of(&self, line: &TimelineAncestry) -> Vec<&Base> {
         let is_on_line = |base: &&Base| {
-            line.includes_state_of(&base.holdings.chain_end.timelines, base.height())
+            line.includes_state_of(&base.held_blocks.chain_end.timelines, base.height())
         };
         let mut bases: Vec<&Base> = self.base_snapshots.iter().filter(is_on_line).collect();
-        bases.sort_by_key(|base| (base.height(), base.taken));
+        bases.sort_by_key(|base| (base.height(), base.started_at_unix_secs));
         bases
     }
 
@@ -465,7 +470,9 @@ impl ArchiveCatalog {
     pub fn recorded_packed_blocks(&self, line: &TimelineAncestry) -> BlockRanges {
         self.manifests
             .iter()
-            .map(|manifest| shared_blocks(line, manifest.line(), &manifest.packed))
+            .map(|manifest| {
+                shared_blocks(line, manifest.line(), &manifest.blocks_required_in_packs)
+            })
             .collect()
     }
 
@@ -478,10 +485,10 @@ impl ArchiveCatalog {
     /// Returns the manifest of a base, with every block of its chain that is known to have been
     /// packed.
     pub fn manifest_for(&self, base: &Base) -> Manifest {
-        let line = &base.holdings.chain_end.timelines;
+        let line = &base.held_blocks.chain_end.timelines;
         Manifest {
-            base: base.clone(),
-            packed: self.recorded_packed_blocks(line).union(&self.packed(line)),
+            base_snapshot: base.clone(),
+            blocks_required_in_packs: self.recorded_packed_blocks(line).union(&self.packed(line)),
         }
     }
 
@@ -497,7 +504,8 @@ impl ArchiveCatalog {
 
     /// Adds a manifest, in place of an earlier one of its base.
     pub fn note_manifest(&mut self, manifest: Manifest) {
-        self.manifests.retain(|old| old.base.id != manifest.base.id);
+        self.manifests
+            .retain(|old| old.base_snapshot.id != manifest.base_snapshot.id);
         self.manifests.push(manifest);
     }
 

@@ -117,7 +117,7 @@ pub struct BucketCredentials {
     /// The environment's values, kept for the next reading of the file.
     environment_values: Values,
     /// The file, and a description of its form.
-    file_and_format: Option<(PathBuf, &'static str)>,
+    file_and_format_description: Option<(PathBuf, &'static str)>,
 }
 
 impl BucketCredentials {
@@ -147,7 +147,7 @@ impl BucketCredentials {
             let profile = variable(PROFILE).filter(|name| !name.is_empty());
             let (values, form) = file::parse(&Zeroizing::new(text), profile.as_deref())?;
             credentials.effective_values = values;
-            credentials.file_and_format = Some((path.to_owned(), form));
+            credentials.file_and_format_description = Some((path.to_owned(), form));
         }
 
         // With a file, skip the first group, which is the access key.
@@ -167,7 +167,7 @@ impl BucketCredentials {
 
     /// Reads the file again, unless it is a pipe.
     pub(crate) fn read_again(&self) -> Result<Self, CredentialsError> {
-        match &self.file_and_format {
+        match &self.file_and_format_description {
             Some((path, _)) if path.is_file() => Self::read(Some(path), &|name| {
                 Some(self.environment_values.get(name)?.to_string())
             }),
@@ -236,7 +236,7 @@ impl BucketCredentials {
                 Err(CredentialsError::Invalid { name })
             }
         };
-        let required = |name| match (self.first(&[name]), &self.file_and_format) {
+        let required = |name| match (self.first(&[name]), &self.file_and_format_description) {
             // Quotes and separators are left over from a syntax that the file's parser does not
             // know. Check only the key ID, because a secret may contain such characters.
             (Some(value), _) if name == KEY_ID && value.contains(['"', '\'', ',', ';']) => {

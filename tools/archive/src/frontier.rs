@@ -14,7 +14,7 @@ use crate::{Archive, ArchiveError, Segment, TimelineId, catalog::BLOCKS};
 /// other processes have written since.
 pub struct ArchiveEndWatcher {
     archive: Arc<Archive>,
-    newest_position: Option<ChainEndSummary>,
+    newest_archived_block: Option<ChainEndSummary>,
     /// The last report, and the registry's epoch that it was made for.
     last_report: Option<(Epoch, BackupArchiveEnd)>,
     /// Whether this process has archived blocks that no report includes.
@@ -26,7 +26,7 @@ fn rank(position: &ChainEndSummary) -> (TimelineId, Height, Epoch) {
     (
         position.timelines.current().into(),
         position.height,
-        position.epoch,
+        position.next_block_epoch,
     )
 }
 
@@ -35,7 +35,7 @@ impl ArchiveEndWatcher {
     pub fn new(archive: Arc<Archive>) -> Self {
         Self {
             archive,
-            newest_position: None,
+            newest_archived_block: None,
             last_report: None,
             has_unreported_blocks: false,
         }
@@ -43,12 +43,14 @@ impl ArchiveEndWatcher {
 
     /// Returns the latest timeline that was found.
     pub fn timeline(&self) -> Option<TimelineId> {
-        self.newest_position.as_ref().map(|newest| rank(newest).0)
+        self.newest_archived_block
+            .as_ref()
+            .map(|newest| rank(newest).0)
     }
 
     /// Returns the timelines that lead to the latest one.
     pub fn ancestry(&self) -> Option<&TimelineAncestry> {
-        self.newest_position
+        self.newest_archived_block
             .as_ref()
             .map(|newest| &newest.timelines)
     }
@@ -68,8 +70,8 @@ impl ArchiveEndWatcher {
     }
 
     fn note(&mut self, position: &ChainEndSummary) {
-        if Some(rank(position)) > self.newest_position.as_ref().map(rank) {
-            self.newest_position = Some(position.clone());
+        if Some(rank(position)) > self.newest_archived_block.as_ref().map(rank) {
+            self.newest_archived_block = Some(position.clone());
         }
     }
 
@@ -85,7 +87,7 @@ impl ArchiveEndWatcher {
             return Ok(false);
         };
         self.archive.disown(timeline)?;
-        self.newest_position = None;
+        self.newest_archived_block = None;
         self.last_report = None;
         Ok(true)
     }
@@ -95,31 +97,31 @@ impl ArchiveEndWatcher {
     /// # Errors
     /// When the storage fails.
     pub fn poll_end(&mut self, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
-        let before = self.newest_position.clone();
+        let before = self.newest_archived_block.clone();
         let found = self.find(epoch);
         // Roll back on failure, or the next call would skip blocks that were never reported.
-        let mut end = found.inspect_err(|_| self.newest_position = before)?;
+        let mut end = found.inspect_err(|_| self.newest_archived_block = before)?;
         self.last_report = Some((epoch, end.clone()));
 
         if let Some(proof) = &*self.archive.fork() {
             end.differs_from_nodes_at_height = Some(proof.height());
-            end.certificate = proof.certificate().cloned();
+            end.certificate_nearest_registry_epoch = proof.certificate().cloned();
         }
         Ok(end)
     }
 
     fn find(&mut self, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
-        let before = self.newest_position.as_ref().map(rank);
+        let before = self.newest_archived_block.as_ref().map(rank);
         if self.last_report.is_none() {
             for base in self.archive.bases(&mut Vec::new())?.live().base_snapshots {
-                self.note(&base.holdings.chain_end);
+                self.note(&base.held_blocks.chain_end);
             }
         }
         let last_certificate = self.read_newest_segment()?;
 
         // Repeat the last report if nothing newer was found.
         let Some(newest) = self
-            .newest_position
+            .newest_archived_block
             .as_ref()
             .filter(|newest| Some(rank(newest)) != before)
         else {
@@ -128,14 +130,16 @@ impl ArchiveEndWatcher {
 
         // Choose the certificate that would expose a chain that was reverted to an earlier state.
         let last_certificate =
-            last_certificate.filter(|certificate| certificate.epoch == newest.epoch);
+            last_certificate.filter(|certificate| certificate.epoch == newest.next_block_epoch);
         let is_later = |other: Epoch| other > epoch;
         let evidence = match &self.last_report {
-            _ if last_certificate.is_some() && !is_later(newest.epoch) => BackupArchiveEnd {
-                timeline: rank(newest).0.first_epoch,
-                certificate: last_certificate.clone(),
-                ..BackupArchiveEnd::default()
-            },
+            _ if last_certificate.is_some() && !is_later(newest.next_block_epoch) => {
+                BackupArchiveEnd {
+                    certificate_timeline_start_epoch: rank(newest).0.first_epoch,
+                    certificate_nearest_registry_epoch: last_certificate.clone(),
+                    ..BackupArchiveEnd::default()
+                }
+            }
             // Reuse the last result: the search lists the whole archive, and the end of a finished
             // epoch does not change.
             Some((reported_epoch, end))
@@ -152,7 +156,7 @@ impl ArchiveEndWatcher {
         Ok(BackupArchiveEnd {
             frontier: Some(newest.frontier()),
             frontier_validators: newest
-                .validators
+                .next_block_validators
                 .iter()
                 .map(|member| member.public_key)
                 .collect(),
@@ -167,7 +171,7 @@ impl ArchiveEndWatcher {
         // A base has no certificate, so the first look also reads the segment that ends with it.
         let height_offset = u64::from(self.last_report.is_some());
         let mut after = self
-            .newest_position
+            .newest_archived_block
             .as_ref()
             .map(|newest| rank(newest).0.stem(Height(newest.height.0 + height_offset)));
 
@@ -215,8 +219,8 @@ fn end_of_epoch(archive: &Archive, epoch: Epoch) -> Result<BackupArchiveEnd, Arc
         return Ok(BackupArchiveEnd::default());
     };
 
-    let position = &base.holdings.chain_end;
-    let catalog = if position.epoch > epoch {
+    let position = &base.held_blocks.chain_end;
+    let catalog = if position.next_block_epoch > epoch {
         archive.catalog(&mut Vec::new())?
     } else {
         archive.recent_catalog(&position.timelines)?
@@ -258,8 +262,8 @@ fn end_of_epoch(archive: &Archive, epoch: Epoch) -> Result<BackupArchiveEnd, Arc
     }
 
     Ok(BackupArchiveEnd {
-        timeline,
-        certificate: last_up_to_epoch.or(first_after_epoch),
+        certificate_timeline_start_epoch: timeline,
+        certificate_nearest_registry_epoch: last_up_to_epoch.or(first_after_epoch),
         ..BackupArchiveEnd::default()
     })
 }

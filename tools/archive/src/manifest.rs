@@ -16,28 +16,29 @@ use crate::{Archive, ArchiveCatalog, ArchiveError, Base};
 pub struct Manifest {
     /// The base. Releases up to 0.6 read and write only this.
     #[serde(flatten)]
-    pub base: Base,
+    pub base_snapshot: Base,
     /// The blocks of the base's chain that packs have held, and so must still hold.
-    #[serde(skip_serializing_if = "BlockRanges::is_empty")]
-    pub packed: BlockRanges,
+    #[serde(rename = "packed", skip_serializing_if = "BlockRanges::is_empty")]
+    pub blocks_required_in_packs: BlockRanges,
 }
 
 impl Manifest {
     /// Returns the timelines of its chain.
     pub fn line(&self) -> &TimelineAncestry {
-        &self.base.holdings.chain_end.timelines
+        &self.base_snapshot.held_blocks.chain_end.timelines
     }
 
     pub(crate) fn parse(json: &[u8]) -> serde_json::Result<Self> {
         #[derive(Deserialize)]
         struct Record {
-            #[serde(default)]
-            packed: BlockRanges,
+            #[serde(rename = "packed", default)]
+            blocks_required_in_packs: BlockRanges,
         }
 
         Ok(Self {
-            base: serde_json::from_slice(json)?,
-            packed: serde_json::from_slice::<Record>(json)?.packed,
+            base_snapshot: serde_json::from_slice(json)?,
+            blocks_required_in_packs: serde_json::from_slice::<Record>(json)?
+                .blocks_required_in_packs,
         })
     }
 }
@@ -78,14 +79,16 @@ pub fn forget_lost_packs(archive: &Archive) -> Result<BlockRanges, ArchiveError>
     let catalog = archive.merged_catalog()?;
     let mut forgotten = BlockRanges::default();
     for manifest in &catalog.manifests {
-        let lost = manifest.packed.without(&catalog.packed(manifest.line()));
+        let lost = manifest
+            .blocks_required_in_packs
+            .without(&catalog.packed(manifest.line()));
         if lost.is_empty() {
             continue;
         }
 
         archive.put_manifest(&Manifest {
-            base: manifest.base.clone(),
-            packed: manifest.packed.without(&lost),
+            base_snapshot: manifest.base_snapshot.clone(),
+            blocks_required_in_packs: manifest.blocks_required_in_packs.without(&lost),
         })?;
         forgotten = forgotten.union(&lost);
     }

@@ -33,7 +33,7 @@ pub struct PackWriter<'a> {
     pending_blocks: Vec<Entry>,
     pending_bytes: usize,
     /// The position of the last pending block.
-    last_position: Option<ChainEndSummary>,
+    last_pending_block_summary: Option<ChainEndSummary>,
     written_packs: Vec<HistoryPack>,
 }
 
@@ -53,7 +53,7 @@ impl<'a> PackWriter<'a> {
             replaced_pack: None,
             pending_blocks: Vec::new(),
             pending_bytes: 0,
-            last_position: None,
+            last_pending_block_summary: None,
             written_packs: Vec::new(),
         }
     }
@@ -116,8 +116,8 @@ impl<'a> PackWriter<'a> {
 
         self.pending_bytes += block.size() + results.size();
         self.pending_blocks
-            .push((block.block.into(), block.proof, results));
-        self.last_position = Some(position);
+            .push((block.encoded_block.into(), block.proof, results));
+        self.last_pending_block_summary = Some(position);
         self.remaining_heights = height.next()..=*self.remaining_heights.end();
 
         // A replacement is never split, because it must get the name of the damaged pack.
@@ -129,8 +129,10 @@ impl<'a> PackWriter<'a> {
     }
 
     fn flush(&mut self) -> Result<(), ArchiveError> {
-        let Some((position, (_, first, _))) =
-            self.last_position.as_ref().zip(self.pending_blocks.first())
+        let Some((position, (_, first, _))) = self
+            .last_pending_block_summary
+            .as_ref()
+            .zip(self.pending_blocks.first())
         else {
             return Ok(());
         };
@@ -200,7 +202,7 @@ pub fn read_pack(
         .ok_or_else(|| ArchiveError::damaged(&name, "it does not hold the blocks in its name"))?;
 
     let block = |(block, proof, results): Entry| UnverifiedBlock {
-        block: block.into(),
+        encoded_block: block.into(),
         proof,
         receipts: Some(results.encoded_receipts.into()),
         revert_reasons: results.encoded_revert_reasons,

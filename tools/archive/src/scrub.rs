@@ -131,7 +131,7 @@ impl ArchiveScrubber<'_> {
 
         // Go from the newest base to the oldest. With each base, check the segments from it up to
         // `top`, which is the height of the previous intact base.
-        bases.sort_by_key(|base| Reverse((base.height(), base.taken)));
+        bases.sort_by_key(|base| Reverse((base.height(), base.started_at_unix_secs)));
         let outline = self.archive.merged_catalog()?;
         let timeline = self.ancestry.current().into();
         let mut reached = Some(reached);
@@ -271,7 +271,7 @@ impl ArchiveScrubber<'_> {
                 }
                 // The base has expired since the listing.
                 Err(ArchiveError::Missing { .. }) => {}
-                read => bases.push(read?.base),
+                read => bases.push(read?.base_snapshot),
             }
         }
 
@@ -330,7 +330,7 @@ impl ArchiveScrubber<'_> {
         let read = read_pack(self.archive, pack).map(|blocks| {
             let bytes_read: usize = blocks
                 .iter()
-                .map(|entry| entry.block.len() + entry.proof.size())
+                .map(|entry| entry.encoded_block.len() + entry.proof.size())
                 .sum();
             (self.on_bytes_read)(bytes_read);
         });
@@ -393,13 +393,13 @@ impl ArchiveScrubber<'_> {
 
         self.archive.put_first_manifest(&Base {
             id: id.to_owned(),
-            taken: id
+            started_at_unix_secs: id
                 .split('-')
                 .next()
                 .and_then(|time| time.parse().ok())
                 .unwrap_or_default(),
-            holdings: HeldBlocks {
-                oldest_block: contents.oldest_block(),
+            held_blocks: HeldBlocks {
+                oldest_block_height: contents.oldest_block(),
                 chain_end: history.position(),
             },
         })

@@ -134,8 +134,8 @@ pub(crate) fn verify_base(
     let (contents, history) = verify_history(spec, snapshot)
         .map_err(|error| ArchiveError::damaged(&base.name(), error))?;
 
-    let matches_manifest = history.position().hash == base.holdings.chain_end.hash
-        && contents.oldest_block() == base.holdings.oldest_block;
+    let matches_manifest = history.position().hash == base.held_blocks.chain_end.hash
+        && contents.oldest_block() == base.held_blocks.oldest_block_height;
     matches_manifest
         .then_some(history)
         .ok_or_else(|| manifest_mismatch(base))
@@ -147,13 +147,13 @@ fn verify_base_state(
     base: &Base,
     snapshot: &mut dyn Read,
 ) -> Result<HistoryVerifier, ArchiveError> {
-    if base.holdings.oldest_block == base.height() {
+    if base.held_blocks.oldest_block_height == base.height() {
         return verify_base(spec, base, snapshot);
     }
 
     let history =
         verify_state(spec, snapshot).map_err(|error| ArchiveError::damaged(&base.name(), error))?;
-    let matches_manifest = history.position().hash == base.holdings.chain_end.hash;
+    let matches_manifest = history.position().hash == base.held_blocks.chain_end.hash;
     matches_manifest
         .then_some(history)
         .ok_or_else(|| manifest_mismatch(base))

@@ -62,7 +62,7 @@ pub struct SegmentWriter {
     /// The last block that is stored or pending, with its hash if that is known.
     last_block: (Height, Option<Hash>),
     /// The position of `last_block`, once a stream has delivered that block.
-    last_position: Option<ChainEndSummary>,
+    last_block_summary: Option<ChainEndSummary>,
     pending_blocks: Vec<ServedBlock>,
     pending_bytes: usize,
     /// The damaged segment that this writer replaces, under the same name.
@@ -109,7 +109,7 @@ impl SegmentWriter {
             ancestry: line,
             history_verifier: history,
             last_block: end,
-            last_position: None,
+            last_block_summary: None,
             pending_blocks: Vec::new(),
             pending_bytes: 0,
             replaced_segment: None,
@@ -162,7 +162,7 @@ impl SegmentWriter {
         }
 
         self.last_block = (height, Some(position.hash));
-        self.last_position = Some(position);
+        self.last_block_summary = Some(position);
         Ok(())
     }
 
@@ -180,7 +180,7 @@ impl SegmentWriter {
     /// When the storage fails, or another writer has stored other blocks. The blocks stay pending.
     pub fn flush(&mut self) -> Result<Option<&ChainEndSummary>, ArchiveError> {
         if let Some(position) = self
-            .last_position
+            .last_block_summary
             .as_ref()
             .filter(|_| !self.pending_blocks.is_empty())
         {
@@ -214,6 +214,6 @@ impl SegmentWriter {
             self.pending_blocks = Vec::new();
             self.pending_bytes = 0;
         }
-        Ok(self.last_position.as_ref())
+        Ok(self.last_block_summary.as_ref())
     }
 }

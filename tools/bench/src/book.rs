@@ -54,7 +54,7 @@ pub(super) struct TransactionBook {
     entries: Vec<TxEntry>,
     sender_queues: Vec<SenderQueue>,
     unanswered_requests: usize,
-    newest_final_index: Option<usize>,
+    newest_finalised_entry_index: Option<usize>,
     /// Scheduled submissions so far. A refused transaction counts again when it is resubmitted.
     pub(super) offered_count: usize,
     /// Transactions that a node accepted, or that became final without a positive answer.
@@ -113,7 +113,7 @@ impl TransactionBook {
             entries: vec![entry; total],
             sender_queues: vec![SenderQueue::default(); senders],
             unanswered_requests: 0,
-            newest_final_index: None,
+            newest_finalised_entry_index: None,
             offered_count: 0,
             accepted_count: 0,
             finalised_count: 0,
@@ -238,7 +238,7 @@ impl TransactionBook {
 
         self.entries[index].state = TxState::Final;
         self.finalised_count += 1;
-        self.newest_final_index = Some(index);
+        self.newest_finalised_entry_index = Some(index);
 
         if let Some(due_at) = due_at {
             let latency = now.saturating_duration_since(due_at);
@@ -286,7 +286,7 @@ impl TransactionBook {
 
     /// Returns the transaction that was most recently seen in a block.
     pub(super) fn newest_final(&self) -> Option<usize> {
-        self.newest_final_index
+        self.newest_finalised_entry_index
     }
 }
 

@@ -10,14 +10,14 @@ use clap::Args;
 #[derive(Args, Clone, Debug)]
 pub struct DiskArgs {
     /// Data directory of the node, which must be stopped.
-    #[arg(value_name = "DIR")]
-    directory: PathBuf,
+    #[arg(id = "directory", value_name = "DIR")]
+    node_data_dir: PathBuf,
     #[command(flatten)]
     output: OutputArgs,
 }
 
 pub(crate) fn run(args: &DiskArgs) -> anyhow::Result<ExitCode> {
-    let usage = DiskUsage::of(&args.directory)?;
+    let usage = DiskUsage::of(&args.node_data_dir)?;
     if args.output.json {
         output::print_json(&usage)?;
     } else {
@@ -29,23 +29,27 @@ pub(crate) fn run(args: &DiskArgs) -> anyhow::Result<ExitCode> {
 fn render_usage(usage: &DiskUsage) -> String {
     let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |n| n.to_string());
     // Rounds to the nearest byte.
-    let per_transaction =
-        |bytes: u64| number((bytes + usage.transactions / 2).checked_div(usage.transactions));
+    let per_transaction = |bytes: u64| {
+        number(
+            (bytes + usage.indexed_transaction_count / 2)
+                .checked_div(usage.indexed_transaction_count),
+        )
+    };
 
     let facts = table::key_value_lines(&[
-        ("Transactions", usage.transactions.to_string()),
-        ("Bytes on disk", usage.bytes.to_string()),
-        ("Per transaction", per_transaction(usage.bytes)),
+        ("Transactions", usage.indexed_transaction_count.to_string()),
+        ("Bytes on disk", usage.total_bytes.to_string()),
+        ("Per transaction", per_transaction(usage.total_bytes)),
         ("Sparse bytes", usage.sparse_bytes.to_string()),
     ]);
 
     let row = |part: &DiskPart| {
         [
             table::plain(part.name.clone()),
-            table::plain(part.bytes.to_string()),
-            table::plain(per_transaction(part.bytes)),
-            table::plain(number(part.entries)),
-            table::plain(number(part.stored_bytes)),
+            table::plain(part.disk_bytes.to_string()),
+            table::plain(per_transaction(part.disk_bytes)),
+            table::plain(number(part.table_entry_count)),
+            table::plain(number(part.key_value_bytes)),
         ]
     };
     let rows: Vec<_> = usage.parts.iter().map(row).collect();

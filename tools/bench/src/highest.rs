@@ -40,15 +40,19 @@ const OVERLOAD_FACTORS: [f64; 3] = [1.5, 2.0, 3.0];
 #[derive(Clone, Debug, Serialize)]
 pub struct RateTrial {
     /// Transactions per second.
-    pub rate: f64,
+    #[serde(rename = "rate")]
+    pub offered_per_s: f64,
     /// Share of the transactions that was final within `--max-p99`.
-    pub in_time: f64,
+    #[serde(rename = "in_time")]
+    pub share_final_in_time: f64,
     /// Goodput: transactions that became final per second.
     pub finalised_per_s: f64,
     /// Accepted transactions that were not final after the run, whatever became of them.
-    pub unfinished: usize,
+    #[serde(rename = "unfinished")]
+    pub unfinalised_count: usize,
     /// Latencies until the transactions were final, milliseconds.
-    pub final_ms: Option<LatencyPercentilesMs>,
+    #[serde(rename = "final_ms")]
+    pub finality_latency_ms: Option<LatencyPercentilesMs>,
     /// Largest resident set of a node on this machine, MB (10^6 bytes).
     pub node_rss_mb_max: Option<f64>,
 }
@@ -57,18 +61,24 @@ pub struct RateTrial {
 #[derive(Clone, Debug, Serialize)]
 pub struct HighestRateReport {
     /// Transactions per second; `None` if no rate was sustained.
-    pub rate: Option<f64>,
+    #[serde(rename = "rate")]
+    pub highest_transactions_per_s: Option<f64>,
     /// The time within which 99 % had to be final, milliseconds.
-    pub max_p99_ms: f64,
+    #[serde(rename = "max_p99_ms")]
+    pub allowed_p99_finality_ms: f64,
     /// The rate divided by the signature limit.
-    pub of_signature_limit: Option<f64>,
+    #[serde(rename = "of_signature_limit")]
+    pub share_of_signature_limit: Option<f64>,
     /// All runs, in their order.
-    pub steps: Vec<RateTrial>,
+    #[serde(rename = "steps")]
+    pub trials: Vec<RateTrial>,
     /// With `--overload`, the goodput at three times the highest rate, divided by the largest
     /// goodput of all runs.
-    pub kept_under_overload: Option<f64>,
+    #[serde(rename = "kept_under_overload")]
+    pub goodput_share_under_overload: Option<f64>,
     /// The report of the last run at the highest rate.
-    pub report: Option<BenchRunReport>,
+    #[serde(rename = "report")]
+    pub run_at_highest_rate: Option<BenchRunReport>,
 }
 
 /// Finds the highest rate at which 99 of 100 transactions are final within `--max-p99`.
@@ -81,15 +91,18 @@ pub async fn find_max(
 ) -> anyhow::Result<HighestRateReport> {
     args.pace()?;
     ensure!(
-        args.rate != Some(0.0),
+        args.requests_per_s != Some(0.0),
         UsageError("--find-max starts at --rate: it must be above 0".to_owned())
     );
 
     let mut system = SystemUnderTest::prepare(args, gateway_at).await?;
-    let limit = system.signature_limit.transactions_per_s;
-    let mut search =
-        HighestRateSearch::new(args.rate.unwrap_or(limit * FIRST_RATE_FRACTION).round());
-    let max_p99_ms = args.max_p99.as_secs_f64() * 1e3;
+    let limit = system.signature_limit.transactions_per_s_per_node;
+    let mut search = HighestRateSearch::new(
+        args.requests_per_s
+            .unwrap_or(limit * FIRST_RATE_FRACTION)
+            .round(),
+    );
+    let max_p99_ms = args.allowed_p99_finality_latency.as_secs_f64() * 1e3;
     let mut interrupt = CtrlCHandler::new();
 
     let mut steps = Vec::new();
@@ -105,7 +118,7 @@ pub async fn find_max(
         }
 
         let step = RateTrial::new(rate, &report, max_p99_ms);
-        let in_time = step.in_time;
+        let in_time = step.share_final_in_time;
         search.record(match in_time {
             share if share >= SUSTAINED_SHARE => RateTrialOutcome::Sustained,
             share if share >= OVERLOADED_SHARE => RateTrialOutcome::Missed,
@@ -129,7 +142,7 @@ pub async fn find_max(
     let rate = search.highest();
     let mut kept_under_overload = None;
     // Skip the overload runs if the search was interrupted.
-    let sustained = rate.filter(|_| args.overload && search.next_rate().is_none());
+    let sustained = rate.filter(|_| args.should_measure_overload && search.next_rate().is_none());
     for rate in sustained
         .iter()
         .flat_map(|rate| OVERLOAD_FACTORS.map(|times| (rate * times).round()))
@@ -160,12 +173,12 @@ pub async fn find_max(
     }
 
     Ok(HighestRateReport {
-        rate,
-        max_p99_ms,
-        kept_under_overload,
-        of_signature_limit: rate.map(|rate| rate / limit),
-        steps,
-        report: highest_rate_report,
+        highest_transactions_per_s: rate,
+        allowed_p99_finality_ms: max_p99_ms,
+        goodput_share_under_overload: kept_under_overload,
+        share_of_signature_limit: rate.map(|rate| rate / limit),
+        trials: steps,
+        run_at_highest_rate: highest_rate_report,
     })
 }
 
@@ -173,11 +186,11 @@ impl RateTrial {
     fn new(rate: f64, report: &BenchRunReport, max_p99_ms: f64) -> Self {
         let nodes = report.processes.iter().filter(|process| process.is_node());
         Self {
-            rate,
-            in_time: report.in_time(max_p99_ms),
+            offered_per_s: rate,
+            share_final_in_time: report.in_time(max_p99_ms),
             finalised_per_s: report.finalised_per_s,
-            unfinished: report.unfinished.count(),
-            final_ms: report.final_ms,
+            unfinalised_count: report.unfinished.count(),
+            finality_latency_ms: report.finality_latency_ms,
             node_rss_mb_max: nodes.map(|node| node.rss_mb_max).reduce(f64::max),
         }
     }
@@ -188,19 +201,19 @@ impl HighestRateReport {
     pub fn text(&self) -> String {
         let row = |step: &RateTrial| {
             let latency = |value_of: fn(&LatencyPercentilesMs) -> f64| {
-                let found = step.final_ms.as_ref().map(value_of);
+                let found = step.finality_latency_ms.as_ref().map(value_of);
                 table::plain(found.map_or("-".to_owned(), |ms| format!("{ms:.1}")))
             };
             [
-                table::plain(format!("{:.0}", step.rate)),
+                table::plain(format!("{:.0}", step.offered_per_s)),
                 table::plain(format!("{:.1}", step.finalised_per_s)),
-                table::plain(format!("{:.1} %", step.in_time * 100.0)),
+                table::plain(format!("{:.1} %", step.share_final_in_time * 100.0)),
                 latency(|percentiles| percentiles.p50),
                 latency(|percentiles| percentiles.p99),
-                table::plain(step.unfinished.to_string()),
+                table::plain(step.unfinalised_count.to_string()),
             ]
         };
-        let rows: Vec<_> = self.steps.iter().map(row).collect();
+        let rows: Vec<_> = self.trials.iter().map(row).collect();
         let headings = [
             "OFFERED/S",
             "FINAL/S",
@@ -210,7 +223,7 @@ impl HighestRateReport {
             "NOT FINAL",
         ];
         let mut steps = table::render(headings, &rows, false);
-        if let Some(kept) = self.kept_under_overload {
+        if let Some(kept) = self.goodput_share_under_overload {
             let _ = writeln!(
                 steps,
                 "\nOffered three times the highest rate, the chain keeps {:.0} % of its largest goodput",
@@ -218,8 +231,12 @@ impl HighestRateReport {
             );
         }
 
-        let limit = self.max_p99_ms;
-        match (self.rate, self.of_signature_limit, &self.report) {
+        let limit = self.allowed_p99_finality_ms;
+        match (
+            self.highest_transactions_per_s,
+            self.share_of_signature_limit,
+            &self.run_at_highest_rate,
+        ) {
             (Some(rate), Some(ratio), Some(report)) => format!(
                 "Highest rate with 99 % final within {limit:.0} ms: {rate:.0} per second, {ratio:.2} of the signature limit\n\n\
                  {steps}\nAt that rate:\n{}",
@@ -233,18 +250,18 @@ impl HighestRateReport {
 
     /// Returns goodput and latency over the rate, as charts.
     pub(super) fn charts(&self) -> Vec<Chart> {
-        let mut steps: Vec<&RateTrial> = self.steps.iter().collect();
-        steps.sort_by(|a, b| a.rate.total_cmp(&b.rate));
+        let mut steps: Vec<&RateTrial> = self.trials.iter().collect();
+        steps.sort_by(|a, b| a.offered_per_s.total_cmp(&b.offered_per_s));
 
         // Skip ticks that are close together, because their labels would overlap.
-        let min_tick_gap = steps.last().map_or(1.0, |step| step.rate / 12.0);
+        let min_tick_gap = steps.last().map_or(1.0, |step| step.offered_per_s / 12.0);
         let mut ticks: Vec<Tick> = vec![(0.0, "0".to_owned())];
         for step in &steps {
             let has_room = ticks
                 .last()
-                .is_none_or(|(last, _)| step.rate - last >= min_tick_gap);
+                .is_none_or(|(last, _)| step.offered_per_s - last >= min_tick_gap);
             if has_room {
-                ticks.push((step.rate, format!("{:.0}", step.rate)));
+                ticks.push((step.offered_per_s, format!("{:.0}", step.offered_per_s)));
             }
         }
 
@@ -252,14 +269,19 @@ impl HighestRateReport {
             name: name.to_owned(),
             points: steps
                 .iter()
-                .filter_map(|step| Some((step.rate, value_of(step.final_ms.as_ref()?))))
+                .filter_map(|step| {
+                    Some((
+                        step.offered_per_s,
+                        value_of(step.finality_latency_ms.as_ref()?),
+                    ))
+                })
                 .collect(),
         };
         let rate_line = |name: &str, value_of: fn(&RateTrial) -> f64| ChartLine {
             name: name.to_owned(),
             points: steps
                 .iter()
-                .map(|step| (step.rate, value_of(step)))
+                .map(|step| (step.offered_per_s, value_of(step)))
                 .collect(),
         };
         let chart = |title: &str, y_label: &str, lines| Chart {
@@ -271,7 +293,7 @@ impl HighestRateReport {
         };
 
         let rates = vec![
-            rate_line("offered", |step| step.rate),
+            rate_line("offered", |step| step.offered_per_s),
             rate_line("final", |step| step.finalised_per_s),
         ];
         let latencies = vec![

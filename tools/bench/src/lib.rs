@@ -108,57 +108,74 @@ pub struct LoadArgs {
     pub workload: Workload,
     /// Transactions and reads per second, sent on a fixed schedule (open loop); 0 measures the idle system [default:
     /// 100].
-    #[arg(long, value_name = "N", conflicts_with = "in_flight")]
-    pub rate: Option<f64>,
+    #[arg(
+        id = "rate",
+        long = "rate",
+        value_name = "N",
+        conflicts_with = "in_flight"
+    )]
+    pub requests_per_s: Option<f64>,
     /// Transactions in flight, the next one sent when one is final (closed loop).
-    #[arg(long, value_parser = options::parse_positive, value_name = "N")]
-    pub in_flight: Option<NonZeroUsize>,
+    #[arg(long = "in-flight", value_parser = options::parse_positive, value_name = "N")]
+    #[arg(id = "in_flight")]
+    pub transactions_in_flight: Option<NonZeroUsize>,
     /// Fraction of reads among all requests, from 0 to 0.99.
-    #[arg(long, default_value_t = 0.0, value_name = "SHARE")]
-    pub reads: f64,
+    #[arg(
+        id = "reads",
+        long = "reads",
+        default_value_t = 0.0,
+        value_name = "SHARE"
+    )]
+    pub read_fraction: f64,
     /// How long to submit transactions.
     #[arg(long, default_value = "10s", value_parser = options::parse_duration, value_name = "TIME")]
     pub duration: Duration,
     /// Find the highest rate with a p99 time to finality within --max-p99, using runs of --duration that start at --rate.
-    #[arg(long, conflicts_with = "in_flight")]
-    pub find_max: bool,
+    #[arg(id = "find_max", long = "find-max", conflicts_with = "in_flight")]
+    pub should_find_highest_rate: bool,
     /// The p99 time to finality that --find-max allows.
-    #[arg(long, default_value = "200ms", value_parser = options::parse_duration, value_name = "TIME", requires = "find_max")]
-    pub max_p99: Duration,
+    #[arg(long = "max-p99", default_value = "200ms", value_parser = options::parse_duration, value_name = "TIME", requires = "find_max")]
+    #[arg(id = "max_p99")]
+    pub allowed_p99_finality_latency: Duration,
     /// After --find-max, offer 1.5, 2 and 3 times the highest rate, to measure throughput under overload.
-    #[arg(long, requires = "find_max")]
-    pub overload: bool,
+    #[arg(id = "overload", long = "overload", requires = "find_max")]
+    pub should_measure_overload: bool,
     /// Number of senders in an open loop; by default half the rate, from 10 to 1000.
-    #[arg(long, value_parser = options::parse_positive, value_name = "N", conflicts_with = "in_flight")]
-    pub senders: Option<NonZeroUsize>,
+    #[arg(long = "senders", value_parser = options::parse_positive, value_name = "N", conflicts_with = "in_flight")]
+    #[arg(id = "senders")]
+    pub sender_count: Option<NonZeroUsize>,
     /// Number of recipients of the workloads erc20 and transfer-random.
-    #[arg(long, default_value = "10000", value_parser = options::parse_positive, value_name = "N")]
-    pub holders: NonZeroUsize,
+    #[arg(long = "holders", default_value = "10000", value_parser = options::parse_positive, value_name = "N")]
+    #[arg(id = "holders")]
+    pub recipient_count: NonZeroUsize,
     /// Transactions per HTTP request; they are due at the same time.
-    #[arg(long, default_value = "1", value_parser = options::parse_positive, value_name = "N")]
-    pub batch: NonZeroUsize,
+    #[arg(long = "batch", default_value = "1", value_parser = options::parse_positive, value_name = "N")]
+    #[arg(id = "batch")]
+    pub transactions_per_request: NonZeroUsize,
     /// Most concurrent requests with transactions to one address; at this limit an open loop falls behind its schedule.
-    #[arg(long, default_value = "256", value_parser = options::parse_positive, value_name = "N")]
-    pub connections: NonZeroUsize,
+    #[arg(long = "connections", default_value = "256", value_parser = options::parse_positive, value_name = "N")]
+    #[arg(id = "connections")]
+    pub max_concurrent_requests_per_node: NonZeroUsize,
     /// Send transactions and reads over WebSocket rather than by HTTP requests.
     #[arg(long)]
     pub websocket: bool,
     /// WebSocket clients that subscribe to all logs and new heads meanwhile; each must receive everything once, in order.
-    #[arg(long, value_parser = options::parse_positive, value_name = "N")]
-    pub subscribers: Option<NonZeroUsize>,
+    #[arg(long = "subscribers", value_parser = options::parse_positive, value_name = "N")]
+    #[arg(id = "subscribers")]
+    pub subscriber_count: Option<NonZeroUsize>,
     /// Plot the latencies to this SVG file; with --find-max, also the goodput.
-    #[arg(long, value_name = "FILE")]
-    pub plot: Option<PathBuf>,
+    #[arg(id = "plot", long = "plot", value_name = "FILE")]
+    pub plot_output_file: Option<PathBuf>,
     /// JSON-RPC addresses to use instead of the registry's healthy nodes; may be repeated.
-    #[arg(long, value_delimiter = ',', value_name = "URL")]
-    pub rpc: Vec<String>,
+    #[arg(id = "rpc", long = "rpc", value_delimiter = ',', value_name = "URL")]
+    pub rpc_urls: Vec<String>,
     #[command(flatten)]
     token: RpcTokenArgs,
     #[command(flatten)]
     registry: RegistryArgs,
     /// The registry of the chain that was found, if the nodes are not named.
     #[arg(skip)]
-    found: Option<RegistryClient>,
+    discovered_registry: Option<RegistryClient>,
     /// File with the secret key (hexadecimal) of the account that funds the senders, for chains
     /// without the development accounts.
     #[arg(long, value_name = "FILE")]
@@ -167,8 +184,9 @@ pub struct LoadArgs {
     #[arg(long, default_value = "2ms", value_parser = options::parse_duration, value_name = "TIME")]
     pub poll_interval: Duration,
     /// How long to wait for finality after the last transaction is submitted.
-    #[arg(long, default_value = "30s", value_parser = options::parse_duration, value_name = "TIME")]
-    pub drain: Duration,
+    #[arg(long = "drain", default_value = "30s", value_parser = options::parse_duration, value_name = "TIME")]
+    #[arg(id = "drain")]
+    pub final_drain_timeout: Duration,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -237,19 +255,19 @@ pub async fn run(
     }
 
     let mut args = args.load;
-    args.rpc = Vec::from_iter(list(&args.rpc.join(",")).map(str::to_owned));
-    args.found = args
-        .rpc
+    args.rpc_urls = Vec::from_iter(list(&args.rpc_urls.join(",")).map(str::to_owned));
+    args.discovered_registry = args
+        .rpc_urls
         .is_empty()
         .then(|| locate(&args.registry))
         .transpose()?;
 
-    let is_clean = if args.find_max {
+    let is_clean = if args.should_find_highest_rate {
         let highest = find_max(&args, gateway_at).await?;
         print(&args, &highest, &highest.text())?;
         write_plot(&args, &highest.charts())?;
         highest
-            .report
+            .run_at_highest_rate
             .as_ref()
             .is_some_and(BenchRunReport::is_clean)
     } else {
@@ -274,7 +292,7 @@ fn print(args: &LoadArgs, report: &impl Serialize, text: &str) -> anyhow::Result
 }
 
 fn write_plot(args: &LoadArgs, charts: &[Chart]) -> anyhow::Result<()> {
-    let Some(path) = &args.plot else {
+    let Some(path) = &args.plot_output_file else {
         return Ok(());
     };
     std::fs::write(path, plot::document(charts))
@@ -284,18 +302,18 @@ fn write_plot(args: &LoadArgs, charts: &[Chart]) -> anyhow::Result<()> {
 impl LoadArgs {
     /// Validates `--reads` and `--rate`, and returns the pace at which transactions are submitted.
     fn pace(&self) -> Result<SubmissionPace, UsageError> {
-        if !(0.0..=MAX_READ_SHARE).contains(&self.reads) {
-            let reads = self.reads;
+        if !(0.0..=MAX_READ_SHARE).contains(&self.read_fraction) {
+            let reads = self.read_fraction;
             return Err(UsageError(format!(
                 "--reads {reads}: expected a share from 0 to {MAX_READ_SHARE}"
             )));
         }
 
-        if let Some(count) = self.in_flight {
+        if let Some(count) = self.transactions_in_flight {
             return Ok(SubmissionPace::InFlight(count.get()));
         }
 
-        let rate = self.rate.unwrap_or(DEFAULT_RATE);
+        let rate = self.requests_per_s.unwrap_or(DEFAULT_RATE);
         if !rate.is_finite() || rate < 0.0 {
             return Err(UsageError(format!(
                 "--rate {rate}: expected a number from 0"

@@ -21,9 +21,11 @@ pub struct SignatureLimit {
     /// Senders that all cores together recover per second.
     pub recoveries_per_s: f64,
     /// Nodes that share these cores; 1 when none is known to run here.
-    pub nodes: usize,
+    #[serde(rename = "nodes")]
+    pub nodes_sharing_cores: usize,
     /// Transactions per second that each of these nodes can check.
-    pub transactions_per_s: f64,
+    #[serde(rename = "transactions_per_s")]
+    pub transactions_per_s_per_node: f64,
 }
 
 impl SignatureLimit {
@@ -37,8 +39,8 @@ impl SignatureLimit {
         let nodes = nodes.max(1);
         Ok(Self {
             recoveries_per_s,
-            nodes,
-            transactions_per_s: recoveries_per_s / nodes as f64,
+            nodes_sharing_cores: nodes,
+            transactions_per_s_per_node: recoveries_per_s / nodes as f64,
         })
     }
 }
@@ -88,11 +90,17 @@ mod tests {
      {
         let limit = SignatureLimit::measure(4).await.unwrap();
         assert!(limit.recoveries_per_s > 100.0, "{limit:?}");
-        let shared = 4.0 * limit.transactions_per_s;
+        let shared = 4.0 * limit.transactions_per_s_per_node;
         assert!(
             (shared / limit.recoveries_per_s - 1.0).abs() < 1e-9,
             "{limit:?}"
         );
-        assert_eq!(SignatureLimit::measure(0).await.unwrap().nodes, 1);
+        assert_eq!(
+            SignatureLimit::measure(0)
+                .await
+                .unwrap()
+                .nodes_sharing_cores,
+            1
+        );
     }
 }

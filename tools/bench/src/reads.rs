@@ -50,11 +50,13 @@ struct ReadOutcomes {
 #[derive(Clone, Debug, Serialize)]
 pub struct ReadReport {
     /// Reads that were due.
-    pub asked: usize,
+    #[serde(rename = "asked")]
+    pub scheduled_read_count: usize,
     /// Latencies of the answers by method, from the moment a read was due, milliseconds.
     pub latency_ms: BTreeMap<&'static str, LatencyPercentilesMs>,
     /// Reads without a result, by reason.
-    pub failed: BTreeMap<String, usize>,
+    #[serde(rename = "failed")]
+    pub failures_by_reason: BTreeMap<String, usize>,
 }
 
 impl BenchReadLoad {
@@ -149,9 +151,9 @@ impl BenchReadLoad {
             .zip(&outcomes.latencies_by_method)
             .filter_map(|(method, latencies)| Some((*method, latencies.percentiles()?)));
         (asked > 0).then(|| ReadReport {
-            asked,
+            scheduled_read_count: asked,
             latency_ms: latency_ms.collect(),
-            failed: outcomes.failures.by_reason(),
+            failures_by_reason: outcomes.failures.by_reason(),
         })
     }
 }

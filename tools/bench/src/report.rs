@@ -55,7 +55,8 @@ pub struct BenchRunReport {
     /// Accounts that sent.
     pub senders: usize,
     /// Requests to accept a transaction; a refused transaction is offered again.
-    pub offered: usize,
+    #[serde(rename = "offered")]
+    pub offered_count: usize,
     /// Transactions accepted by a node.
     pub accepted: usize,
     /// Accepted transactions that became final.
@@ -71,13 +72,17 @@ pub struct BenchRunReport {
     /// The rate at which this machine can check signatures.
     pub signature_limit: SignatureLimit,
     /// Goodput divided by the signature limit.
-    pub of_signature_limit: f64,
+    #[serde(rename = "of_signature_limit")]
+    pub share_of_signature_limit: f64,
     /// From the moment a transaction was due until a node had accepted it, milliseconds.
-    pub accepted_ms: Option<LatencyPercentilesMs>,
+    #[serde(rename = "accepted_ms")]
+    pub acceptance_latency_ms: Option<LatencyPercentilesMs>,
     /// From the moment a transaction was due until its block was seen, milliseconds.
-    pub final_ms: Option<LatencyPercentilesMs>,
+    #[serde(rename = "final_ms")]
+    pub finality_latency_ms: Option<LatencyPercentilesMs>,
     /// From the moment a request was due until its block, its refusal or its timeout, milliseconds.
-    pub outcome_ms: Option<LatencyPercentilesMs>,
+    #[serde(rename = "outcome_ms")]
+    pub any_outcome_latency_ms: Option<LatencyPercentilesMs>,
     /// Reads that were mixed in.
     pub reads: Option<ReadReport>,
     /// WebSocket clients that were connected meanwhile.
@@ -88,11 +93,13 @@ pub struct BenchRunReport {
     pub transactions_in_block_max: usize,
     /// The most that the bench itself fell behind its schedule. A large value means that the
     /// machine or the bench was the bottleneck.
-    pub late_ms_max: f64,
+    #[serde(rename = "late_ms_max")]
+    pub max_schedule_lag_ms: f64,
     /// Receipts fetched and checked.
     pub receipts_checked: usize,
     /// Checked receipts that were missing or showed a failed transaction.
-    pub receipts_bad: usize,
+    #[serde(rename = "receipts_bad")]
+    pub receipts_missing_or_failed: usize,
     /// Requests that were refused, by reason.
     pub refusals: BTreeMap<String, usize>,
     /// CPU and memory use of the bench, and of the registry, nodes and gateway that run on this
@@ -101,7 +108,7 @@ pub struct BenchRunReport {
     /// The latencies until acceptance and until finality, in that order. Used for the plot, and
     /// for the share of transactions that were final in time.
     #[serde(skip)]
-    pub(super) latencies: [Latencies; 2],
+    pub(super) acceptance_and_finality_latencies: [Latencies; 2],
 }
 
 /// Returns a table row of percentiles, or `None` if nothing was measured.
@@ -128,7 +135,7 @@ impl BenchRunReport {
             0
         };
         self.unfinished.count() == allowed_unfinished
-            && self.receipts_bad == 0
+            && self.receipts_missing_or_failed == 0
             && self
                 .subscribers
                 .as_ref()
@@ -138,16 +145,16 @@ impl BenchRunReport {
     /// Returns the share of offered transactions, from 0 to 1, that were final within `limit_ms` of
     /// being due.
     pub(super) fn in_time(&self, limit_ms: f64) -> f64 {
-        let [_, finality_latencies] = &self.latencies;
-        finality_latencies.count_within(limit_ms) as f64 / self.offered.max(1) as f64
+        let [_, finality_latencies] = &self.acceptance_and_finality_latencies;
+        finality_latencies.count_within(limit_ms) as f64 / self.offered_count.max(1) as f64
     }
 
     /// Returns the latency over the percentile, as a chart.
     pub(super) fn chart(&self) -> Chart {
         let names = ["accepted", "final"];
-        let lines = names.iter().zip(&self.latencies);
+        let lines = names.iter().zip(&self.acceptance_and_finality_latencies);
         let ticks = ["0", "90", "99", "99.9", "99.99", "99.999"];
-        let max_nines = self.latencies[1]
+        let max_nines = self.acceptance_and_finality_latencies[1]
             .curve()
             .last()
             .map_or(1.0, |(x, _)| x.ceil());
@@ -188,7 +195,10 @@ impl BenchRunReport {
             ),
             (
                 "Offered",
-                format!("{} ({:.1} per second)", self.offered, self.offered_per_s),
+                format!(
+                    "{} ({:.1} per second)",
+                    self.offered_count, self.offered_per_s
+                ),
             ),
             ("Accepted", self.accepted.to_string()),
             (
@@ -210,22 +220,25 @@ impl BenchRunReport {
                 "Receipts",
                 format!(
                     "{} checked, {} missing or failed",
-                    self.receipts_checked, self.receipts_bad
+                    self.receipts_checked, self.receipts_missing_or_failed
                 ),
             ),
         ];
 
         if let Some(reads) = &self.reads {
-            let failed: usize = reads.failed.values().sum();
-            let rate = reads.asked as f64 / self.duration_s.max(f64::MIN_POSITIVE);
-            let text = format!("{} ({rate:.1} per second), {failed} failed", reads.asked);
+            let failed: usize = reads.failures_by_reason.values().sum();
+            let rate = reads.scheduled_read_count as f64 / self.duration_s.max(f64::MIN_POSITIVE);
+            let text = format!(
+                "{} ({rate:.1} per second), {failed} failed",
+                reads.scheduled_read_count
+            );
             facts.push(("Reads", text));
         }
         if let Some(subscribers) = &self.subscribers {
             facts.push(("Subscribers", subscribers.text()));
         }
-        if self.late_ms_max >= 100.0 {
-            let late = self.late_ms_max;
+        if self.max_schedule_lag_ms >= 100.0 {
+            let late = self.max_schedule_lag_ms;
             facts.push((
                 "Note",
                 format!(
@@ -246,10 +259,10 @@ impl BenchRunReport {
     fn limit_text(&self) -> String {
         let SignatureLimit {
             recoveries_per_s,
-            nodes,
-            transactions_per_s,
+            nodes_sharing_cores: nodes,
+            transactions_per_s_per_node: transactions_per_s,
         } = self.signature_limit;
-        let ratio = self.of_signature_limit;
+        let ratio = self.share_of_signature_limit;
         format!(
             "{transactions_per_s:.0} transactions per second ({recoveries_per_s:.0} checks, {nodes} on this machine); reached {ratio:.2} of it"
         )
@@ -257,10 +270,10 @@ impl BenchRunReport {
 
     fn write_tables(&self, text: &mut String) {
         let mut rows = Vec::new();
-        rows.extend(percentiles("accepted", self.accepted_ms));
-        rows.extend(percentiles("final", self.final_ms));
+        rows.extend(percentiles("accepted", self.acceptance_latency_ms));
+        rows.extend(percentiles("final", self.finality_latency_ms));
         if !self.refusals.is_empty() {
-            rows.extend(percentiles("final or refused", self.outcome_ms));
+            rows.extend(percentiles("final or refused", self.any_outcome_latency_ms));
         }
         for (method, latencies) in self.reads.iter().flat_map(|reads| &reads.latency_ms) {
             rows.extend(percentiles(method, Some(*latencies)));
@@ -268,7 +281,7 @@ impl BenchRunReport {
         let delay = self
             .subscribers
             .as_ref()
-            .and_then(|subscribers| subscribers.delay_ms);
+            .and_then(|subscribers| subscribers.notification_delay_ms);
         rows.extend(percentiles("block to frame", delay));
         if !rows.is_empty() {
             let headings = ["LATENCY, MS", "P50", "P90", "P99", "P99.9", "MAX"];
@@ -295,12 +308,12 @@ impl BenchRunReport {
         let failed_reads = self
             .reads
             .iter()
-            .flat_map(|reads| &reads.failed)
+            .flat_map(|reads| &reads.failures_by_reason)
             .map(|failure| ("failed read", failure));
         let cut_subscribers = self
             .subscribers
             .iter()
-            .flat_map(|subscribers| &subscribers.cut)
+            .flat_map(|subscribers| &subscribers.disconnects_by_reason)
             .map(|failure| ("CUT SUBSCRIBER", failure));
         for (what, (why, count)) in refusals.chain(failed_reads).chain(cut_subscribers) {
             let _ = writeln!(text, "{what}: {count} x {why}");
@@ -308,8 +321,8 @@ impl BenchRunReport {
 
         let UnfinishedTransactions {
             pending,
-            dropped,
-            unknown,
+            dropped_by_reason: dropped,
+            on_unresponsive_nodes: unknown,
         } = &self.unfinished;
         for (why, count) in dropped {
             let _ = writeln!(text, "NOT FINAL: {count} accepted and dropped: {why}");

@@ -102,7 +102,7 @@ impl SystemUnderTest {
     /// # Errors
     /// When the system cannot be reached, or nobody can pay for the run; the message says what to do.
     pub(super) async fn prepare(args: &LoadArgs, gateway_at: FindGateway) -> anyhow::Result<Self> {
-        for url in &args.rpc {
+        for url in &args.rpc_urls {
             check_url("--rpc", url)?;
         }
 
@@ -115,7 +115,7 @@ impl SystemUnderTest {
             )
         };
         let status = async {
-            args.found
+            args.discovered_registry
                 .clone()
                 .map_or_else(named_registry, Ok)?
                 .with_timeout(REGISTRY_TIMEOUT)
@@ -123,7 +123,7 @@ impl SystemUnderTest {
                 .await
         }
         .await;
-        let urls = match (&args.rpc[..], &status) {
+        let urls = match (&args.rpc_urls[..], &status) {
             ([], Ok(status)) => healthy_rpc_urls(status)?,
             ([], Err(error)) => bail!("{error:#}\nOr specify the nodes: --rpc URL,URL,…"),
             (given_urls, _) => given_urls.to_vec(),
@@ -149,7 +149,7 @@ impl SystemUnderTest {
         let mut processes = processes::of_nodes(status.as_ref().ok());
         let limit = SignatureLimit::measure(processes.len()).await?;
         processes.extend(processes::registry_of(&processes));
-        processes.extend(processes::gateway_among(&args.rpc, gateway_at));
+        processes.extend(processes::gateway_among(&args.rpc_urls, gateway_at));
         processes.push((processes::BENCH.to_owned(), std::process::id()));
 
         let progress = output::spinner(&format!("chain {chain_id}: preparing the workload"));
@@ -157,7 +157,7 @@ impl SystemUnderTest {
         let mut treasury = Treasury::open(&nodes[0], chain_id, key_file).await?;
         let send = async |actions| treasury.send(actions).await;
         let deployed_workload =
-            DeployedWorkload::deploy(args.workload, args.holders.get(), send).await?;
+            DeployedWorkload::deploy(args.workload, args.recipient_count.get(), send).await?;
         progress.finish_and_clear();
         Ok(Self {
             endpoints,
@@ -181,12 +181,12 @@ impl SystemUnderTest {
         duration: Duration,
         interrupt: &mut super::CtrlCHandler,
     ) -> anyhow::Result<BenchRunReport> {
-        let batch_size = args.batch.get();
+        let batch_size = args.transactions_per_request.get();
         let count = transaction_count(
             args,
             pace,
             duration,
-            self.signature_limit.transactions_per_s,
+            self.signature_limit.transactions_per_s_per_node,
         )?;
         let senders = sender_count(args, pace, count)?;
         let progress = output::spinner("");
@@ -218,13 +218,13 @@ impl SystemUnderTest {
             targets,
             plan,
             batch_size,
-            args.connections.get(),
+            args.max_concurrent_requests_per_node.get(),
         ));
         let reads = Arc::new(BenchReadLoad::new(self.deployed_workload.clone()));
 
         // Start the subscribers, the block watcher and the sampler before the load.
         let arrivals = Arc::new(BlockArrivals::default());
-        let subscribers = match args.subscribers {
+        let subscribers = match args.subscriber_count {
             Some(count) => {
                 let connecting = Subscribers::connect(
                     &self.endpoints,
@@ -259,7 +259,7 @@ impl SystemUnderTest {
         let generator = LoadGenerator {
             load: Arc::clone(&load),
             reads: Arc::clone(&reads),
-            reads_share: args.reads,
+            reads_share: args.read_fraction,
             pace,
             batch_size,
             transaction_count: count,
@@ -293,9 +293,9 @@ impl SystemUnderTest {
             }
 
             let drain_timeout = if *stop.borrow() {
-                INTERRUPTED_DRAIN_TIMEOUT.min(args.drain)
+                INTERRUPTED_DRAIN_TIMEOUT.min(args.final_drain_timeout)
             } else {
-                args.drain
+                args.final_drain_timeout
             };
             let is_over = |ended: &LoadEnd| {
                 load.book().is_settled() || ended.ended_at.elapsed() >= drain_timeout
@@ -342,7 +342,7 @@ impl SystemUnderTest {
             duration_s: seconds,
             interrupted,
             senders,
-            offered: book.offered_count,
+            offered_count: book.offered_count,
             accepted: book.accepted_count,
             finalised: book.finalised_count,
             unfinished,
@@ -350,20 +350,21 @@ impl SystemUnderTest {
             finalised_per_s,
             mgas_per_s: finalised_per_s * blocks.gas_per_transaction() / 1e6,
             signature_limit: self.signature_limit,
-            of_signature_limit: finalised_per_s / self.signature_limit.transactions_per_s,
-            accepted_ms: book.accept_latencies.percentiles(),
-            final_ms: book.finality_latencies.percentiles(),
-            outcome_ms: book.outcome_latencies.percentiles(),
+            share_of_signature_limit: finalised_per_s
+                / self.signature_limit.transactions_per_s_per_node,
+            acceptance_latency_ms: book.accept_latencies.percentiles(),
+            finality_latency_ms: book.finality_latencies.percentiles(),
+            any_outcome_latency_ms: book.outcome_latencies.percentiles(),
             reads: reads.report(),
             subscribers,
             blocks: blocks.block_count,
             transactions_in_block_max: blocks.max_run_transactions_per_block,
-            late_ms_max: ended.max_schedule_lag.as_secs_f64() * 1e3,
+            max_schedule_lag_ms: ended.max_schedule_lag.as_secs_f64() * 1e3,
             receipts_checked: receipts.checked,
-            receipts_bad: receipts.missing_or_failed,
+            receipts_missing_or_failed: receipts.missing_or_failed,
             refusals: book.refusals.by_reason(),
             processes,
-            latencies: [
+            acceptance_and_finality_latencies: [
                 book.accept_latencies.clone(),
                 book.finality_latencies.clone(),
             ],
@@ -383,7 +384,7 @@ pub(super) fn transaction_count(
 ) -> Result<usize, UsageError> {
     let seconds = duration.as_secs_f64();
     let count = match pace {
-        SubmissionPace::Rate(rate) => rate * (1.0 - args.reads) * seconds,
+        SubmissionPace::Rate(rate) => rate * (1.0 - args.read_fraction) * seconds,
         // Plan as many transactions as could possibly become final, given the shortest time to
         // finality and the signature limit.
         SubmissionPace::InFlight(count) => {
@@ -424,8 +425,8 @@ struct LoadEnd {
 /// Returns how many accounts send. The number is a multiple of the batch size, so that the same
 /// accounts always share a request.
 fn sender_count(args: &LoadArgs, pace: SubmissionPace, count: usize) -> anyhow::Result<usize> {
-    let batch_size = args.batch.get();
-    let requested_senders = args.senders.map(|senders| senders.get());
+    let batch_size = args.transactions_per_request.get();
+    let requested_senders = args.sender_count.map(|senders| senders.get());
     let senders = match pace {
         SubmissionPace::Rate(rate) => requested_senders
             .unwrap_or(((rate / 2.0) as usize).clamp(10, 1_000))

@@ -25,7 +25,7 @@ pub(super) struct HighestRateSearch {
     highest_sustained_rate: Option<f64>,
     lowest_failed_rate: Option<f64>,
     /// Whether the next rate was missed once.
-    is_retry: bool,
+    has_candidate_failed_once: bool,
 }
 
 impl HighestRateSearch {
@@ -35,7 +35,7 @@ impl HighestRateSearch {
             candidate_rate: first.max(LOWEST_RATE),
             highest_sustained_rate: None,
             lowest_failed_rate: None,
-            is_retry: false,
+            has_candidate_failed_once: false,
         }
     }
 
@@ -63,16 +63,16 @@ impl HighestRateSearch {
         let rate = self.candidate_rate;
         match outcome {
             RateTrialOutcome::Sustained => self.highest_sustained_rate = Some(rate),
-            RateTrialOutcome::Missed if !self.is_retry => {
-                self.is_retry = true;
+            RateTrialOutcome::Missed if !self.has_candidate_failed_once => {
+                self.has_candidate_failed_once = true;
                 return;
             }
             RateTrialOutcome::Missed | RateTrialOutcome::Overloaded => {
-                self.lowest_failed_rate = Some(rate)
+                self.lowest_failed_rate = Some(rate);
             }
         }
 
-        self.is_retry = false;
+        self.has_candidate_failed_once = false;
         self.candidate_rate = match (self.highest_sustained_rate, self.lowest_failed_rate) {
             (Some(low), Some(high)) => (low * high).sqrt().round(),
             (Some(low), None) => low * 2.0,

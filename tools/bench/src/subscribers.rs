@@ -125,30 +125,40 @@ pub struct SubscriberReport {
     /// Connections, each with subscriptions to all logs and to new heads.
     pub connections: usize,
     /// Notifications received, summed over all subscribers.
-    pub frames: u64,
+    #[serde(rename = "frames")]
+    pub received_notification_count: u64,
     /// Heads and logs that were not received, not counting those after a connection was cut.
-    pub missing: u64,
+    #[serde(rename = "missing")]
+    pub missed_notification_count: u64,
     /// Heads and logs that were received again, or after a later one.
-    pub duplicates: u64,
+    #[serde(rename = "duplicates")]
+    pub repeated_or_reordered_count: u64,
     /// Connections that ended during the run, by reason.
-    pub cut: BTreeMap<String, usize>,
+    #[serde(rename = "cut")]
+    pub disconnects_by_reason: BTreeMap<String, usize>,
     /// From the moment any client of the bench first saw a block until a frame about that block
     /// arrived, milliseconds.
-    pub delay_ms: Option<LatencyPercentilesMs>,
+    #[serde(rename = "delay_ms")]
+    pub notification_delay_ms: Option<LatencyPercentilesMs>,
 }
 
 impl SubscriberReport {
     /// Returns whether each subscriber has received everything once.
     pub fn is_clean(&self) -> bool {
-        self.missing == 0 && self.duplicates == 0 && self.cut.is_empty()
+        self.missed_notification_count == 0
+            && self.repeated_or_reordered_count == 0
+            && self.disconnects_by_reason.is_empty()
     }
 
     /// Returns one line for people.
     pub(super) fn text(&self) -> String {
-        let cut: usize = self.cut.values().sum();
+        let cut: usize = self.disconnects_by_reason.values().sum();
         format!(
             "{}: {} frames, {} missing, {} duplicates, {cut} connections cut",
-            self.connections, self.frames, self.missing, self.duplicates
+            self.connections,
+            self.received_notification_count,
+            self.missed_notification_count,
+            self.repeated_or_reordered_count
         )
     }
 }
@@ -267,17 +277,17 @@ impl Subscribers {
 
         Ok(SubscriberReport {
             connections: subscribers.len(),
-            frames: subscribers
+            received_notification_count: subscribers
                 .iter()
                 .map(|(tally, _)| tally.notification_count)
                 .sum(),
-            missing,
-            duplicates: subscribers
+            missed_notification_count: missing,
+            repeated_or_reordered_count: subscribers
                 .iter()
                 .map(|(tally, _)| tally.repeated_or_reordered_count)
                 .sum(),
-            cut: cut.by_reason(),
-            delay_ms: arrivals.percentiles(),
+            disconnects_by_reason: cut.by_reason(),
+            notification_delay_ms: arrivals.percentiles(),
         })
     }
 }

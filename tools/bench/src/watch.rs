@@ -165,15 +165,17 @@ pub struct UnfinishedTransactions {
     pub pending: usize,
     /// Transactions that their node dropped, by the reason that it gives when they are resent. The
     /// reason is `accepted_again` if the node accepts them.
-    pub dropped: BTreeMap<String, usize>,
+    #[serde(rename = "dropped")]
+    pub dropped_by_reason: BTreeMap<String, usize>,
     /// Transactions whose node does not answer.
-    pub unknown: usize,
+    #[serde(rename = "unknown")]
+    pub on_unresponsive_nodes: usize,
 }
 
 impl UnfinishedTransactions {
     /// Returns the number of transactions.
     pub fn count(&self) -> usize {
-        self.pending + self.dropped.values().sum::<usize>() + self.unknown
+        self.pending + self.dropped_by_reason.values().sum::<usize>() + self.on_unresponsive_nodes
     }
 }
 
@@ -193,17 +195,17 @@ pub(super) async fn trace(nodes: &[JsonRpcClient], load: &RunningLoad) -> Unfini
             let hash = |index: &usize| json!([load.plan.transactions[*index].hash]);
             let hashes: Vec<_> = indices.iter().map(hash).collect();
             let Ok(answers) = node.batch("eth_getTransactionByHash", &hashes).await else {
-                unfinished.unknown += indices.len();
+                unfinished.on_unresponsive_nodes += indices.len();
                 continue;
             };
             for (index, answer) in indices.iter().zip(answers) {
                 match answer {
-                    Err(_) => unfinished.unknown += 1,
+                    Err(_) => unfinished.on_unresponsive_nodes += 1,
                     Ok(found) if found["blockNumber"].is_string() => load.include(&[*index]),
                     Ok(found) if found.is_object() => unfinished.pending += 1,
                     Ok(_) => match load.resend_dropped(*index).await {
                         None => accepted_again += 1,
-                        Some(RpcError::Unreachable { .. }) => unfinished.unknown += 1,
+                        Some(RpcError::Unreachable { .. }) => unfinished.on_unresponsive_nodes += 1,
                         Some(refusal) => dropped.add(&refusal),
                     },
                 }
@@ -211,10 +213,10 @@ pub(super) async fn trace(nodes: &[JsonRpcClient], load: &RunningLoad) -> Unfini
         }
     }
 
-    unfinished.dropped = dropped.by_reason();
+    unfinished.dropped_by_reason = dropped.by_reason();
     if accepted_again > 0 {
         let name = "accepted_again".to_owned();
-        unfinished.dropped.insert(name, accepted_again);
+        unfinished.dropped_by_reason.insert(name, accepted_again);
     }
     unfinished
 }

@@ -42,11 +42,12 @@ pub const WHICH_CHAIN: &str = "Which chain (default: the one on this machine)";
 #[derive(Args, Clone, Debug, Default)]
 pub struct LocalArgs {
     /// The chain of `axolotl up` in this directory.
-    #[arg(long, env = "AXOLOTL_HOME", value_name = "DIR", help_heading = WHICH_CHAIN)]
-    pub home: Option<PathBuf>,
+    #[arg(long = "home", env = "AXOLOTL_HOME", value_name = "DIR", help_heading = WHICH_CHAIN)]
+    #[arg(id = "home")]
+    pub local_chain_dir: Option<PathBuf>,
     /// The chain of `axolotl up --docker`, or of Compose.
-    #[arg(long, help_heading = WHICH_CHAIN)]
-    pub docker: bool,
+    #[arg(id = "docker", long = "docker", help_heading = WHICH_CHAIN)]
+    pub should_use_docker_chain: bool,
 }
 
 /// Which node is asked.
@@ -54,7 +55,7 @@ pub struct LocalArgs {
 pub struct RpcArgs {
     /// A chain on this machine.
     #[command(flatten)]
-    pub local: LocalArgs,
+    pub local_chain: LocalArgs,
     /// Any node or gateway.
     #[command(flatten)]
     pub endpoint: EndpointArgs,
@@ -64,8 +65,9 @@ pub struct RpcArgs {
 #[derive(Args, Clone, Debug)]
 pub struct EndpointArgs {
     /// JSON-RPC URL of a node or gateway.
-    #[arg(long, env = "AXOLOTL_RPC", default_value = DEFAULT_RPC_URL, value_name = "URL", help_heading = WHICH_CHAIN)]
-    pub rpc: String,
+    #[arg(long = "rpc", env = "AXOLOTL_RPC", default_value = DEFAULT_RPC_URL, value_name = "URL", help_heading = WHICH_CHAIN)]
+    #[arg(id = "rpc")]
+    pub rpc_url: String,
     /// Its token.
     #[command(flatten)]
     pub token: RpcTokenArgs,
@@ -207,21 +209,28 @@ fn is_token_refusal(reason: &str) -> bool {
 pub struct RegistryArgs {
     /// A chain on this machine.
     #[command(flatten)]
-    pub local: LocalArgs,
+    pub local_chain: LocalArgs,
     /// Registry URL, or those of its replicas, comma-separated; also read from REGISTRY_URL.
-    #[arg(long, env = "AXOLOTL_REGISTRY", value_name = "URL", help_heading = WHICH_CHAIN)]
-    pub registry: Option<String>,
+    #[arg(long = "registry", env = "AXOLOTL_REGISTRY", value_name = "URL", help_heading = WHICH_CHAIN)]
+    #[arg(id = "registry")]
+    pub registry_urls: Option<String>,
     /// Alias of --registry, under the name that nodes use.
-    #[arg(long, env = "REGISTRY_URL", hide = true, value_name = "URL")]
-    pub registry_url: Option<String>,
+    #[arg(
+        long = "registry-url",
+        env = "REGISTRY_URL",
+        hide = true,
+        value_name = "URL"
+    )]
+    #[arg(id = "registry_url")]
+    pub registry_urls_alias: Option<String>,
     /// File with the registry's read token or admin token, if it requires one.
     #[arg(long, env = "READ_TOKEN_FILE", value_name = "FILE", help_heading = WHICH_CHAIN)]
     pub read_token_file: Option<PathBuf>,
     /// For HTTPS: file with the registry's CA (its `ca.pem`), or with a join token, which pins it [default: the
     /// system's CAs].
-    #[arg(long, env = "CA_FILE", value_name = "FILE", help_heading = WHICH_CHAIN)]
-    #[arg(value_parser = value::optional_path())]
-    pub ca: Option<PathBuf>,
+    #[arg(long = "ca", env = "CA_FILE", value_name = "FILE", help_heading = WHICH_CHAIN)]
+    #[arg(id = "ca", value_parser = value::optional_path())]
+    pub ca_or_join_token_file: Option<PathBuf>,
 }
 
 impl RegistryArgs {
@@ -244,7 +253,7 @@ impl RegistryArgs {
             .iter()
             .any(|url| url.reveal_parts().scheme() == "https");
         let ca_file = self
-            .ca
+            .ca_or_join_token_file
             .as_deref()
             .filter(|file| has_tls && !file.as_os_str().is_empty());
         let trust = match ca_file {
@@ -262,7 +271,7 @@ impl RegistryArgs {
 
     /// Returns the registry's address, if one was given.
     pub fn named(&self) -> Option<&str> {
-        [&self.registry, &self.registry_url]
+        [&self.registry_urls, &self.registry_urls_alias]
             .into_iter()
             .flatten()
             .map(String::as_str)
@@ -282,8 +291,13 @@ pub struct OutputArgs {
 #[derive(Args, Clone, Debug)]
 pub struct WalletArgs {
     /// Directory of the keystore files [default: ~/.axolotl/wallet].
-    #[arg(long, env = "AXOLOTL_WALLET", value_name = "DIR")]
-    pub wallet: Option<PathBuf>,
+    #[arg(
+        id = "wallet",
+        long = "wallet",
+        env = "AXOLOTL_WALLET",
+        value_name = "DIR"
+    )]
+    pub wallet_dir: Option<PathBuf>,
 }
 
 impl WalletArgs {
@@ -291,7 +305,7 @@ impl WalletArgs {
     pub fn address(&self, account: &str) -> Result<Address, UsageError> {
         match read_address(account) {
             Err(UsageError(fault)) if !account.starts_with("0x") => {
-                Wallet::new(self.wallet.as_deref())
+                Wallet::new(self.wallet_dir.as_deref())
                     .and_then(|wallet| wallet.resolve(account))
                     .map_err(|error| UsageError(format!("{fault}; {error:#}")))
             }

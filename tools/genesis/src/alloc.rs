@@ -25,19 +25,19 @@ use serde_json::{Map, Value, json};
 pub struct AllocArgs {
     /// Fund the ten well-known development accounts with 10,000 ether each. Their keys are public. A template then makes a
     /// development chain, with signer, faucet and `nodes kill`.
-    #[arg(long)]
-    pub(super) dev: bool,
+    #[arg(id = "dev", long = "dev")]
+    pub(super) should_fund_dev_accounts: bool,
     /// Fund an address or a wallet name, such as 0x…=1000ether (without a unit it is wei); may be repeated.
-    #[arg(long, value_name = "ADDRESS=AMOUNT")]
-    pub(super) fund: Vec<String>,
+    #[arg(id = "fund", long = "fund", value_name = "ADDRESS=AMOUNT")]
+    pub(super) account_fundings: Vec<String>,
     /// File with accounts: an `alloc` object, a whole genesis, or a state dump of geth or anvil.
-    #[arg(long, value_name = "FILE")]
-    pub(super) alloc: Option<PathBuf>,
+    #[arg(id = "alloc", long = "alloc", value_name = "FILE")]
+    pub(super) accounts_input_file: Option<PathBuf>,
     /// File with contracts to predeploy in block 0: `{"0x…": {"code": "0x…", "codeHash": "0x…"}}`. The code must have
     /// the hash that its authors publish, `codeHash`; those of the usual CREATE2 deployers and of Multicall3 are known.
     /// May be repeated.
-    #[arg(long, value_name = "FILE")]
-    pub(super) predeploy: Vec<PathBuf>,
+    #[arg(id = "predeploy", long = "predeploy", value_name = "FILE")]
+    pub(super) predeploy_contract_files: Vec<PathBuf>,
     /// Add a CREATE2 deployer and Multicall3 at their usual addresses, unless a file puts code there.
     /// With `multicall3`, the deployer's address stays free for its keyless deployment, which Foundry needs.
     #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true")]
@@ -81,13 +81,13 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
         Ok(())
     };
 
-    if args.dev {
+    if args.should_fund_dev_accounts {
         for (address, account) in dev_alloc() {
             add(address, account)?;
         }
     }
 
-    for text in &args.fund {
+    for text in &args.account_fundings {
         let Some((address, amount)) = text.split_once('=') else {
             bail!(UsageError(format!(
                 "--fund {text:?}: expected ADDRESS=AMOUNT, such as 0x…=10ether"
@@ -103,7 +103,7 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
         )?;
     }
 
-    if let Some(path) = &args.alloc {
+    if let Some(path) = &args.accounts_input_file {
         for (address, account) in read_accounts("--alloc", path)? {
             let address = if address.starts_with("0x") {
                 address
@@ -114,7 +114,7 @@ pub(super) fn alloc(args: &AllocArgs) -> anyhow::Result<Map<String, Value>> {
         }
     }
 
-    for path in &args.predeploy {
+    for path in &args.predeploy_contract_files {
         for (address, contract) in read_accounts("--predeploy", path)? {
             let address = read_address(&address)?;
             let account = predeploy(&address, contract)

@@ -78,31 +78,38 @@ const FIRST_LINE_BYTES: u64 = 1 << 10;
 pub struct ImportArgs {
     /// Genesis file of the old chain. A state of anvil needs none, but --chain-id.
     #[arg(required_unless_present_all = ["state", "chain_id"], required_unless_present = "from_rpc")]
-    file: Option<PathBuf>,
+    #[arg(id = "file", value_name = "FILE")]
+    old_genesis_file: Option<PathBuf>,
     /// State dump to use instead of the accounts in the genesis: the output of `geth dump`, in either form, or of
     /// `anvil --dump-state`, `vm.dumpState` or `axolotl snapshot dump`. It is checked against its state root, if it has one.
-    #[arg(long, value_name = "DUMP")]
-    state: Option<PathBuf>,
+    #[arg(id = "state", long = "state", value_name = "DUMP")]
+    state_dump_file: Option<PathBuf>,
     /// Read the state from this running node of the old chain, and keep the heights. If the node cannot list its state,
     /// the import executes all old blocks. It resumes after an interruption, and continues a rehearsal in the same directory.
-    #[arg(long, value_name = "URL", conflicts_with = "state")]
-    from_rpc: Option<String>,
+    #[arg(
+        id = "from_rpc",
+        long = "from-rpc",
+        value_name = "URL",
+        conflicts_with = "state"
+    )]
+    old_node_url: Option<String>,
     /// Continue the old block numbers after the block of --state. Axolotl's dumps name that block. For others, BLOCKS is the
     /// URL of an old node, or a file with the responses to `eth_getBlockByNumber` for the last 256 blocks.
-    #[arg(long, value_name = "BLOCKS", require_equals = true)]
-    keep_heights: Option<Option<String>>,
+    #[arg(long = "keep-heights", value_name = "BLOCKS", require_equals = true)]
+    #[arg(id = "keep_heights")]
+    keep_heights_with_block_source: Option<Option<String>>,
     /// Copy the old node's blocks and receipts into this directory, which then serves as HISTORY_URL in the node's place. A
     /// later import into the same directory adds only the new blocks.
-    #[arg(long, value_name = "DIR")]
-    history: Option<PathBuf>,
+    #[arg(id = "history", long = "history", value_name = "DIR")]
+    old_blocks_output_dir: Option<PathBuf>,
     /// File with the JSON-RPC token of the old node, if it requires one.
     #[arg(long, value_name = "FILE")]
     rpc_token_file: Option<PathBuf>,
     #[command(flatten)]
-    connection: ConnectionArgs,
+    old_node_connection: ConnectionArgs,
     /// New file for the template. Its directory needs room for five times the size of the template.
-    #[arg(long, value_name = "TEMPLATE")]
-    out: PathBuf,
+    #[arg(id = "out", long = "out", value_name = "TEMPLATE")]
+    template_output_file: PathBuf,
     /// Chain ID (EIP-155) instead of the old one, which prevents replays while both chains run. This makes the import a
     /// rehearsal: the old chain need not be frozen.
     #[arg(long, value_name = "ID", value_parser = user_file::value::number)]
@@ -118,15 +125,20 @@ pub struct ImportArgs {
     block_period: Option<Duration>,
     /// Last block of the old chain: transitions after it are left out. By default its head if heights are kept;
     /// otherwise all transitions apply. Besu's transitions by time apply if their time has passed.
-    #[arg(long, value_name = "NUMBER", value_parser = user_file::value::number)]
-    at_block: Option<u64>,
+    #[arg(long = "at-block", value_name = "NUMBER", value_parser = user_file::value::number)]
+    #[arg(id = "at_block")]
+    last_old_block: Option<u64>,
     /// Unix timestamp at which Osaka activates; 0 from the start. By default as in the old genesis, or never.
     #[arg(long, value_name = "SECONDS", value_parser = user_file::value::number)]
     osaka_time: Option<u64>,
     /// Accept transactions without a chain ID (pre-EIP-155), as Besu does. Anyone can replay such a transaction from
     /// another chain.
-    #[arg(long)]
-    unprotected_transactions: bool,
+    #[arg(long = "unprotected-transactions")]
+    #[arg(
+        id = "unprotected_transactions",
+        value_name = "UNPROTECTED_TRANSACTIONS"
+    )]
+    should_accept_unprotected_transactions: bool,
     /// Add a CREATE2 deployer and Multicall3 at their usual addresses, unless the old chain has code there.
     /// With `multicall3`, the deployer's address stays free for its keyless deployment, which Foundry needs.
     #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true", require_equals = true)]
@@ -179,16 +191,16 @@ impl ImportOptions {
 impl ImportArgs {
     /// Connects to the old node, if `--from-rpc` or `--keep-heights` names one.
     fn old_node(&self, progress: &ProgressBar) -> anyhow::Result<Option<OldNode>> {
-        let (flag, url) = match (&self.from_rpc, &self.keep_heights) {
+        let (flag, url) = match (&self.old_node_url, &self.keep_heights_with_block_source) {
             (Some(_), Some(Some(_))) => bail!(UsageError(
                 "--from-rpc keeps the heights of its node; omit --keep-heights".to_owned()
             )),
-            (None, Some(_)) if self.state.is_none() => {
+            (None, Some(_)) if self.state_dump_file.is_none() => {
                 bail!(UsageError("--keep-heights needs the state of the last block; add --state, or use --from-rpc".to_owned()))
             }
             (Some(url), _) => ("--from-rpc", url),
             (None, Some(Some(url))) if url.contains("://") => ("--keep-heights", url),
-            (None, _) if self.history.is_some() => bail!(UsageError(
+            (None, _) if self.old_blocks_output_dir.is_some() => bail!(UsageError(
                 "--history needs a node of the old chain; add --from-rpc, or --keep-heights=URL"
                     .to_owned()
             )),
@@ -196,7 +208,7 @@ impl ImportArgs {
         };
 
         let token_file = self.rpc_token_file.as_deref();
-        self.connection
+        self.old_node_connection
             .connect(flag, url, token_file, progress)
             .map(Some)
     }
@@ -207,15 +219,16 @@ impl ImportArgs {
         node: Option<&OldNode>,
         dump: &mut InputFile<'_>,
     ) -> anyhow::Result<Option<OldChainAncestry>> {
-        Ok(Some(match (&self.keep_heights, node) {
+        Ok(Some(match (&self.keep_heights_with_block_source, node) {
             (None, _) => return Ok(None),
-            (Some(_), Some(node)) => node.ancestry(self.at_block)?,
+            (Some(_), Some(node)) => node.ancestry(self.last_old_block)?,
             (Some(Some(file)), None) => {
                 let text = axolotl_client::read_file(Path::new(file), MAX_BLOCKS_FILE_BYTES)?;
-                OldChainAncestry::of_file(&text, self.at_block).with_context(|| file.clone())?
+                OldChainAncestry::of_file(&text, self.last_old_block)
+                    .with_context(|| file.clone())?
             }
             (Some(None), None) => {
-                OldChainAncestry::of_dump(&dump.peek(FIRST_LINE_BYTES)?, self.at_block)
+                OldChainAncestry::of_dump(&dump.peek(FIRST_LINE_BYTES)?, self.last_old_block)
                     .with_context(|| dump.name.clone())?
             }
         }))
@@ -267,7 +280,8 @@ impl ImportArgs {
             (
                 "--unprotected-transactions",
                 "axolotl.unprotectedTransactions",
-                self.unprotected_transactions.then_some(json!(true)),
+                self.should_accept_unprotected_transactions
+                    .then_some(json!(true)),
             ),
             (
                 "--offline-key",
@@ -292,7 +306,7 @@ impl ImportArgs {
             genesis_overrides: assignments,
             granted_roles: self.permissions.members(&self.wallet)?,
             standard_contracts: self.standard_contracts.unwrap_or_default(),
-            last_old_block: self.at_block,
+            last_old_block: self.last_old_block,
             should_ignore_permissioning: self.ignore_permissioning,
             account_rules_contract: self.parameters.account_rules(),
             ..ImportOptions::default()
@@ -363,7 +377,7 @@ pub(crate) fn begin_progress_step(progress: &ProgressBar, step: &'static str, le
 /// When an input is wrong or incomplete, the chain would be less protected than the old one, or
 /// nodes would refuse the template.
 pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
-    let out = &args.out;
+    let out = &args.template_output_file;
     let (report, warnings) = import(args)?;
     if args.standard_contracts == Some(StandardContractSelection::All) {
         warn_of_deployer();
@@ -402,7 +416,7 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
 
 /// Writes the template, and returns the report and the warnings.
 fn import(args: &ImportArgs) -> anyhow::Result<(ImportReport, Vec<String>)> {
-    let out = &args.out;
+    let out = &args.template_output_file;
     let check_out_is_new = || {
         ensure!(
             out.symlink_metadata().is_err(),
@@ -414,8 +428,16 @@ fn import(args: &ImportArgs) -> anyhow::Result<(ImportReport, Vec<String>)> {
     check_out_is_new()?;
 
     let mut options = args.options()?;
-    let genesis = args.file.as_deref().map(InputFile::open).transpose()?;
-    let mut dump = args.state.as_deref().map(InputFile::open).transpose()?;
+    let genesis = args
+        .old_genesis_file
+        .as_deref()
+        .map(InputFile::open)
+        .transpose()?;
+    let mut dump = args
+        .state_dump_file
+        .as_deref()
+        .map(InputFile::open)
+        .transpose()?;
     let new_bar = || output::long_bar(0).with_finish(ProgressFinish::AndClear);
     let progress = new_bar();
 
@@ -433,7 +455,7 @@ fn import(args: &ImportArgs) -> anyhow::Result<(ImportReport, Vec<String>)> {
 
     let mut copier = node
         .as_ref()
-        .zip(args.history.as_deref())
+        .zip(args.old_blocks_output_dir.as_deref())
         .map(|(node, directory)| HistoryCopier::open(node, directory))
         .transpose()?;
     if let Some(dump) = &mut dump
@@ -459,7 +481,7 @@ fn import(args: &ImportArgs) -> anyhow::Result<(ImportReport, Vec<String>)> {
             warnings.extend(receipts::check(
                 node,
                 head.number,
-                report.first_transaction,
+                report.first_transaction_hash,
             )?);
         }
 
@@ -549,7 +571,7 @@ fn read_settings(
     };
 
     if let (Some(OldChainClient::Besu), Some(account)) = (
-        translation.report.client,
+        translation.report.old_chain_client,
         accounts.account_with_ambiguous_nonce,
     ) {
         return Err(SettingFault::Nonce(account).into());
@@ -603,7 +625,7 @@ fn convert(
 
     let mut writer = TemplateWriter::begin(out)?;
     let keeps_lists_in_state = matches!(
-        report.client,
+        report.old_chain_client,
         Some(OldChainClient::PolygonEdge | OldChainClient::SubnetEvm)
     );
     let lists = (keeps_lists_in_state && dump.is_some()).then_some(&mut allow_lists);
@@ -621,10 +643,10 @@ fn convert(
         writer.account(&contract.address, &contract.account())?;
     }
 
-    if report.client == Some(OldChainClient::Axolotl) {
+    if report.old_chain_client == Some(OldChainClient::Axolotl) {
         system_accounts.apply(&spec, options, &mut settings, &mut report)?;
     }
-    if report.client == Some(OldChainClient::SubnetEvm) && report.state.root_checked {
+    if report.old_chain_client == Some(OldChainClient::SubnetEvm) && report.state.is_root_verified {
         allow_lists.drop_lists_absent_from_state(&mut report);
     }
 

@@ -134,8 +134,9 @@ pub struct OfflineArgs {
     offline_threshold: Option<usize>,
     /// Delay before validators vote for a validator set change, unless it only replaces unresponsive validators; by
     /// default 10 minutes.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration, requires = "offline_keys")]
-    change_delay: Option<Duration>,
+    #[arg(long = "change-delay", value_name = "TIME", value_parser = parse_duration, requires = "offline_keys")]
+    #[arg(id = "change_delay")]
+    validator_set_change_delay: Option<Duration>,
     /// An organisation that owns seats: its name, its owner key (`axolotl owner new-key`), and the key of each of its
     /// validators; or the owner.txt that its playbook wrote. Repeat for each; every validator then needs an owner.
     #[arg(long = "owner", value_name = "NAME,KEY,VALIDATOR", value_parser = read_founder)]
@@ -193,7 +194,9 @@ impl OfflineArgs {
             "keys": self.offline_keys,
             "threshold": self.offline_threshold.unwrap_or(majority),
         });
-        let delay = self.change_delay.map(|delay| delay.as_millis() as u64);
+        let delay = self
+            .validator_set_change_delay
+            .map(|delay| delay.as_millis() as u64);
         axolotl["changeDelayMs"] = json!(delay.unwrap_or(DEFAULT_CHANGE_DELAY_MS));
     }
 }
@@ -217,14 +220,18 @@ pub struct MakeArgs {
     #[arg(long, value_name = "KEY")]
     authority_key: Option<PublicKey>,
     #[command(flatten)]
-    offline: OfflineArgs,
+    offline_keys_and_owners: OfflineArgs,
     #[command(flatten)]
     permissions: PermissionArgs,
     /// Accept transactions without a chain ID (pre-EIP-155), which tools use for keyless deployment at the same address
     /// on every chain, such as the CREATE2 deployer 0x4e59b44847b379578588920cA78FbF26c0B4956C. Anyone can replay such
     /// a transaction from another chain. Always on with --dev.
-    #[arg(long)]
-    unprotected_transactions: bool,
+    #[arg(long = "unprotected-transactions")]
+    #[arg(
+        id = "unprotected_transactions",
+        value_name = "UNPROTECTED_TRANSACTIONS"
+    )]
+    allow_unprotected_transactions: bool,
     /// Keep the full seal veto after validators exit, and store blocks uncompressed. Recovery is slower, and releases from 0.2 on can
     /// run the chain.
     #[arg(long)]
@@ -400,8 +407,8 @@ fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()>
             "gas_limit": spec.initial_gas_limit,
             "quorum_rule": axolotl.quorum_rule,
             "offline_keys": axolotl.offline_keys,
-            "funded_accounts": funds.as_ref().map(|funds| funds.accounts),
-            "funded_wei": funds.as_ref().map(|funds| funds.wei.to_string()),
+            "funded_accounts": funds.as_ref().map(|funds| funds.funded_account_count),
+            "funded_wei": funds.as_ref().map(|funds| funds.total_balance_wei.to_string()),
             "params": params,
         }));
     }
@@ -424,7 +431,11 @@ fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()>
     facts.extend(funds.map(|funds| {
         (
             "Funded accounts",
-            format!("{}, with {} ether", funds.accounts, ether(funds.wei)),
+            format!(
+                "{}, with {} ether",
+                funds.funded_account_count,
+                ether(funds.total_balance_wei)
+            ),
         )
     }));
     facts.extend(
@@ -666,7 +677,7 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
         "maxLogBytes": DEFAULT_MAX_LOG_BYTES,
         "maxBaseFeeMultiple": args.max_base_fee_multiple.0,
         "minTermBlocks": DEFAULT_MIN_TERM_BLOCKS,
-        "unprotectedTransactions": args.unprotected_transactions || args.alloc.dev,
+        "unprotectedTransactions": args.allow_unprotected_transactions || args.alloc.should_fund_dev_accounts,
     });
     if !args.no_exit_veto {
         axolotl["timing"] = json!({ "exitVetoMs": DEFAULT_EXIT_VETO_MS });
@@ -676,7 +687,7 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
     if let Some(key) = args.authority_key {
         axolotl["authorityKey"] = json!(key);
     }
-    args.offline.add_to(&mut axolotl);
+    args.offline_keys_and_owners.add_to(&mut axolotl);
     args.permissions
         .add_to(&mut alloc, &mut axolotl, &args.alloc.wallet)?;
 
@@ -704,7 +715,7 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
         }
     }
 
-    if args.alloc.dev {
+    if args.alloc.should_fund_dev_accounts {
         output::note(
             "warning: the keys of the development accounts are public; never put value on this chain",
         );
@@ -714,7 +725,9 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
         output::note(
             "warning: without --authority-key the validators are fixed permanently: none can be replaced",
         );
-    } else if args.offline.offline_keys.is_empty() && args.offline.owners.is_empty() {
+    } else if args.offline_keys_and_owners.offline_keys.is_empty()
+        && args.offline_keys_and_owners.owners.is_empty()
+    {
         output::note(
             "warning: without --offline-key a stolen authority key controls the validator set and cannot be revoked",
         );
@@ -739,8 +752,8 @@ fn total_funds(spec: &ChainSpec) -> Funds {
 
     let mut funds = Funds::default();
     for amount in balances {
-        funds.accounts += usize::from(!amount.is_zero());
-        funds.wei = funds.wei.saturating_add(amount);
+        funds.funded_account_count += usize::from(!amount.is_zero());
+        funds.total_balance_wei = funds.total_balance_wei.saturating_add(amount);
     }
     funds
 }
@@ -748,7 +761,11 @@ fn total_funds(spec: &ChainSpec) -> Funds {
 /// Returns the summary of a genesis as JSON.
 fn summary(spec: &ChainSpec, funds: &Funds) -> Value {
     let axolotl = spec.genesis.axolotl();
-    let Funds { accounts, wei, .. } = *funds;
+    let Funds {
+        funded_account_count: accounts,
+        total_balance_wei: wei,
+        ..
+    } = *funds;
     let validator_count = axolotl.validators.len();
     json!({
         "chain_id": spec.chain.id,
@@ -780,7 +797,11 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
     let axolotl = spec.genesis.axolotl();
     let header = &spec.genesis_block.header;
     let validator_count = axolotl.validators.len();
-    let Funds { accounts, wei, .. } = *funds;
+    let Funds {
+        funded_account_count: accounts,
+        total_balance_wei: wei,
+        ..
+    } = *funds;
     let time = UNIX_EPOCH.checked_add(std::time::Duration::from_secs(header.timestamp));
 
     let fault_tolerance = match axolotl.quorum_rule {

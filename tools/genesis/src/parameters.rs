@@ -35,8 +35,9 @@ pub struct ParameterArgs {
     block_reward: Option<Amount>,
     /// Contract whose `transactionAllowed` must permit each transaction, as under Besu's account permissioning. It must be
     /// among the accounts of the genesis.
-    #[arg(long, value_name = "ADDRESS", value_parser = parse_checksummed_address)]
-    account_rules: Option<AccountAddress>,
+    #[arg(long = "account-rules", value_name = "ADDRESS", value_parser = parse_checksummed_address)]
+    #[arg(id = "account_rules")]
+    account_rules_contract: Option<AccountAddress>,
 }
 
 fn parse_size(text: &str) -> Result<u64, &'static str> {
@@ -86,7 +87,8 @@ pub(super) fn set(document: &mut Value, field: &str, value: Value) {
 impl ParameterArgs {
     /// Returns the contract with the account rules.
     pub(super) fn account_rules(&self) -> Option<Address> {
-        self.account_rules.map(|contract| Address::from(contract.0))
+        self.account_rules_contract
+            .map(|contract| Address::from(contract.0))
     }
 
     /// Returns the values of the flags that were given.

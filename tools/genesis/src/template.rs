@@ -39,8 +39,9 @@ pub struct TemplateArgs {
     #[arg(long, default_value = "1gwei", value_name = "AMOUNT")]
     base_fee_floor: Amount,
     /// Pause after a block at light load; it shrinks as the load grows [default: 250ms].
-    #[arg(long, value_parser = options::parse_duration, value_name = "TIME")]
-    batch_timeout: Option<Duration>,
+    #[arg(long = "batch-timeout", value_parser = options::parse_duration, value_name = "TIME")]
+    #[arg(id = "batch_timeout")]
+    light_load_block_pause: Option<Duration>,
     /// Fixed minimum interval between blocks, instead of --batch-timeout. It limits throughput.
     #[arg(long, conflicts_with = "batch_timeout", value_parser = options::parse_duration, value_name = "TIME")]
     min_block_interval: Option<Duration>,
@@ -60,12 +61,16 @@ pub struct TemplateArgs {
     /// Accept transactions without a chain ID (pre-EIP-155), which tools use for keyless deployment at the same address
     /// on every chain, such as the CREATE2 deployer 0x4e59b44847b379578588920cA78FbF26c0B4956C. Anyone can replay such
     /// a transaction from another chain. Always on with --dev.
-    #[arg(long)]
-    unprotected_transactions: bool,
+    #[arg(long = "unprotected-transactions")]
+    #[arg(
+        id = "unprotected_transactions",
+        value_name = "UNPROTECTED_TRANSACTIONS"
+    )]
+    allow_unprotected_transactions: bool,
     #[command(flatten)]
     parameters: ParameterArgs,
     #[command(flatten)]
-    offline: OfflineArgs,
+    offline_keys_and_owners: OfflineArgs,
     #[command(flatten)]
     permissions: PermissionArgs,
     /// Write to this new file instead of standard output.
@@ -92,11 +97,11 @@ pub(super) fn run(mut args: TemplateArgs) -> anyhow::Result<()> {
         None => output::print(&text)?,
         Some(path) => {
             create_exclusive(path, text.as_bytes(), 0o644)?;
-            output::note(&args.offline.next_step(path, chain_id));
+            output::note(&args.offline_keys_and_owners.next_step(path, chain_id));
         }
     }
 
-    if args.alloc.dev {
+    if args.alloc.should_fund_dev_accounts {
         output::note(
             "warning: the keys of the development accounts are public; never put value on this chain",
         );
@@ -117,11 +122,11 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
         "quorum": args.quorum.rule(),
         "baseFeeFloor": floor,
         "maxBaseFeeMultiple": 1,
-        "unprotectedTransactions": args.unprotected_transactions || args.alloc.dev,
+        "unprotectedTransactions": args.allow_unprotected_transactions || args.alloc.should_fund_dev_accounts,
         "timing": { "emptyBlockIntervalMs": ms(args.empty_block_interval) },
     });
     for (field, time) in [
-        ("batchTimeoutMs", args.batch_timeout),
+        ("batchTimeoutMs", args.light_load_block_pause),
         ("minBlockIntervalMs", args.min_block_interval),
     ] {
         if let Some(time) = time {
@@ -140,10 +145,10 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
         ));
     }
 
-    if args.alloc.dev {
+    if args.alloc.should_fund_dev_accounts {
         axolotl[DEVELOPMENT_MODE_FIELD] = true.into();
     }
-    args.offline.add_to(&mut axolotl);
+    args.offline_keys_and_owners.add_to(&mut axolotl);
     let mut alloc = alloc(&args.alloc)?;
     args.permissions
         .add_to(&mut alloc, &mut axolotl, &args.alloc.wallet)?;
@@ -185,7 +190,8 @@ fn read_answers(
     let id = user_file::value::number(&id)
         .map_err(|_| UsageError(format!("{id:?} is not a valid chain id")))?;
 
-    let needs_accounts = args.alloc.fund.is_empty() && !args.alloc.dev;
+    let needs_accounts =
+        args.alloc.account_fundings.is_empty() && !args.alloc.should_fund_dev_accounts;
     if needs_accounts {
         loop {
             let line = answer(
@@ -194,7 +200,7 @@ fn read_answers(
             if line.is_empty() {
                 break;
             }
-            args.alloc.fund.push(line);
+            args.alloc.account_fundings.push(line);
         }
     }
 

@@ -47,21 +47,37 @@ const MAX_LISTED_DIFFERENCES: usize = 20;
 #[derive(Args, Clone, Debug)]
 pub struct VerifyArgs {
     /// Verify this copy of the old blocks and receipts whole, up to the new chain's genesis.
-    #[arg(long, value_name = "DIR", required_unless_present = "from_rpc")]
-    history: Option<PathBuf>,
+    #[arg(
+        long = "history",
+        value_name = "DIR",
+        required_unless_present = "from_rpc"
+    )]
+    #[arg(id = "history")]
+    history_copy_to_verify: Option<PathBuf>,
     /// Compare samples of accounts, slots, blocks, receipts and logs with this node of the old chain.
-    #[arg(long, value_name = "URL")]
-    from_rpc: Option<String>,
+    #[arg(id = "from_rpc", long = "from-rpc", value_name = "URL")]
+    old_node_rpc_url: Option<String>,
     /// File with the JSON-RPC token of the old node, if it requires one.
-    #[arg(long, value_name = "FILE", requires = "from_rpc")]
-    from_rpc_token_file: Option<PathBuf>,
+    #[arg(
+        long = "from-rpc-token-file",
+        value_name = "FILE",
+        requires = "from_rpc"
+    )]
+    #[arg(id = "from_rpc_token_file")]
+    old_node_token_file: Option<PathBuf>,
     /// The imported template, from which accounts and slots are drawn too. Without it, only the accounts of the sampled
     /// transactions and the first slots of their contracts are compared.
-    #[arg(long, value_name = "TEMPLATE", requires = "from_rpc")]
-    genesis: Option<PathBuf>,
+    #[arg(
+        id = "genesis",
+        long = "genesis",
+        value_name = "TEMPLATE",
+        requires = "from_rpc"
+    )]
+    imported_template_file: Option<PathBuf>,
     /// Samples of each kind.
-    #[arg(long, default_value = "100", value_name = "COUNT", value_parser = user_file::value::number)]
-    samples: u64,
+    #[arg(long = "samples", default_value = "100", value_name = "COUNT", value_parser = user_file::value::number)]
+    #[arg(id = "samples")]
+    samples_per_kind: u64,
     #[command(flatten)]
     connection: ConnectionArgs,
     #[command(flatten)]
@@ -117,22 +133,26 @@ pub(super) fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
 
 fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<VerificationReport> {
     ensure!(
-        (1..=MAX_SAMPLES).contains(&args.samples),
+        (1..=MAX_SAMPLES).contains(&args.samples_per_kind),
         UsageError(format!("--samples: expected 1 to {MAX_SAMPLES}"))
     );
-    let samples = args.samples as usize;
+    let samples = args.samples_per_kind as usize;
 
     // Connect to the new chain directly. As in a gateway, the proxy is only for the old node.
     let new_token = args.endpoint.token.rpc_token_file.as_deref();
     let direct = args.connection.without_proxy();
-    let new = direct.connect("--rpc", &args.endpoint.rpc, new_token, progress)?;
+    let new = direct.connect("--rpc", &args.endpoint.rpc_url, new_token, progress)?;
 
-    let old_token = args.from_rpc_token_file.as_deref();
+    let old_token = args.old_node_token_file.as_deref();
     let connect_old = |url: &String| {
         args.connection
             .connect("--from-rpc", url, old_token, progress)
     };
-    let old = args.from_rpc.as_ref().map(connect_old).transpose()?;
+    let old = args
+        .old_node_rpc_url
+        .as_ref()
+        .map(connect_old)
+        .transpose()?;
 
     let mut report = VerificationReport {
         old_head: last_old_block(&new)?,
@@ -142,7 +162,7 @@ fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<Verificat
         warnings: Vec::new(),
     };
     let mut busy_heights = RandomSample::new(samples);
-    if let Some(directory) = &args.history {
+    if let Some(directory) = &args.history_copy_to_verify {
         let verified = verify_copy(directory, report.old_head, &mut busy_heights, progress);
         report.history =
             Some(verified.context("the copy is not a complete history of this chain")?);
@@ -150,12 +170,16 @@ fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<Verificat
 
     if let Some(old) = &old {
         let mut comparison = ChainComparison::new(old, &new, report.old_head, samples, progress)?;
-        if let Some(template) = &args.genesis {
+        if let Some(template) = &args.imported_template_file {
             for_each_key(template, progress, |address, slot| {
                 comparison.offer_key(address, slot);
             })?;
         }
-        comparison.compare_history(args.history.is_some().then_some(busy_heights))?;
+        comparison.compare_history(
+            args.history_copy_to_verify
+                .is_some()
+                .then_some(busy_heights),
+        )?;
         comparison.compare_state()?;
 
         report.compared = Some(comparison.compared_counts);

@@ -14,33 +14,40 @@ use super::read_key;
 #[derive(Args, Clone, Debug)]
 pub struct KeyArgs {
     /// File with your key.
-    #[arg(long, value_name = "FILE", required_unless_present = "key_command")]
-    key: Option<PathBuf>,
+    #[arg(
+        id = "key",
+        long = "key",
+        value_name = "FILE",
+        required_unless_present = "key_command"
+    )]
+    signing_key_file: Option<PathBuf>,
     /// Program that signs instead, such as an HSM client: the message on standard input, the Ed25519 signature in hexadecimal on
     /// standard output.
     #[arg(
-        long,
+        long = "key-command",
         value_name = "PROGRAM",
         conflicts_with = "key",
         requires = "public_key"
     )]
-    key_command: Option<PathBuf>,
+    #[arg(id = "key_command")]
+    signing_program: Option<PathBuf>,
     /// Public key of that program's signatures.
     #[arg(
-        long,
+        long = "public-key",
         value_name = "KEY",
         conflicts_with = "key",
         requires = "key_command"
     )]
-    public_key: Option<PublicKey>,
+    #[arg(id = "public_key")]
+    signing_program_public_key: Option<PublicKey>,
 }
 
 impl From<PathBuf> for KeyArgs {
     fn from(file: PathBuf) -> Self {
         Self {
-            key: Some(file),
-            key_command: None,
-            public_key: None,
+            signing_key_file: Some(file),
+            signing_program: None,
+            signing_program_public_key: None,
         }
     }
 }
@@ -48,11 +55,11 @@ impl From<PathBuf> for KeyArgs {
 impl KeyArgs {
     pub(crate) fn open(&self) -> anyhow::Result<SigningKey> {
         let path = self
-            .key_command
+            .signing_program
             .clone()
-            .or(self.key.clone())
+            .or(self.signing_key_file.clone())
             .context("specify --key")?;
-        let key = match self.public_key {
+        let key = match self.signing_program_public_key {
             Some(public) => {
                 AuthorityKeyLocation::Outside(SigningCommand::new(path.clone(), public))
             }
@@ -102,10 +109,10 @@ impl SigningKey {
         approvals: &mut Vec<Approval>,
     ) -> anyhow::Result<Approval> {
         let approval = Approval {
-            key: self.public(),
+            signer_key: self.public(),
             signature: self.sign(&decision.sign_bytes(chain)).await?,
         };
-        approvals.retain(|earlier| earlier.key != approval.key);
+        approvals.retain(|earlier| earlier.signer_key != approval.signer_key);
         approvals.push(approval);
         Ok(approval)
     }

@@ -34,15 +34,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Args, Clone, Debug)]
 pub struct PendingArgs {
     /// Work offline, on the output of `changes --json`. Approvals are added to the file, for `axolotl owner submit`.
-    #[arg(long, value_name = "FILE")]
-    file: Option<PathBuf>,
+    #[arg(id = "file", long = "file", value_name = "FILE")]
+    offline_changes_file: Option<PathBuf>,
     #[command(flatten)]
     rpc: RpcArgs,
 }
 
 impl PendingArgs {
     pub(crate) fn open(&self, sources: &SettingSources) -> anyhow::Result<PendingRecordSource> {
-        Ok(match &self.file {
+        Ok(match &self.offline_changes_file {
             Some(file) => PendingRecordSource::File(file.clone()),
             None => PendingRecordSource::Node(locate::rpc(&self.rpc, sources)?),
         })
@@ -87,7 +87,7 @@ impl PendingRecordSource {
 
                 let approved = PendingRecordReport {
                     offline_review_data: Some(Box::new(review)),
-                    waits_for: None,
+                    reason_not_voting_yet: None,
                     ..change.report.clone()
                 };
                 changes.push(approved.try_into()?);
@@ -188,11 +188,13 @@ async fn deliver(
             .find(|pending| pending.report.record_hash == record);
         if let Some(pending) = still_pending {
             let node_approvals = &pending.review.signed_record.approvals;
-            let has_all_approvals = approvals
-                .iter()
-                .all(|sent| node_approvals.iter().any(|held| held.key == sent.key));
+            let has_all_approvals = approvals.iter().all(|sent| {
+                node_approvals
+                    .iter()
+                    .any(|held| held.signer_key == sent.signer_key)
+            });
             if has_all_approvals {
-                return Ok(match &pending.report.waits_for {
+                return Ok(match &pending.report.reason_not_voting_yet {
                     Some(why) => format!("The record waits: {why}."),
                     None => "The record waits for the next block.".to_owned(),
                 });

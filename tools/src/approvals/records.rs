@@ -23,8 +23,8 @@ const MAX_ENTRY_BYTES: u64 = 128;
 pub struct RecordsArgs {
     /// Directory that records what the key has signed, to prevent signing conflicting records with the same number
     /// [default: the key's file name with .records appended]
-    #[arg(long, value_name = "DIR")]
-    pub records: Option<PathBuf>,
+    #[arg(id = "records", long = "records", value_name = "DIR")]
+    pub signed_records_dir: Option<PathBuf>,
 }
 
 impl RecordsArgs {
@@ -76,7 +76,7 @@ impl RecordsArgs {
     /// Writes an entry unless it exists. Returns the entry's path if it holds a different value.
     fn reserve(&self, key: &Path, entry: &str, value: &str) -> anyhow::Result<Option<PathBuf>> {
         let default = || PathBuf::from(format!("{}.records", key.display()));
-        let dir = self.records.clone().unwrap_or_else(default);
+        let dir = self.signed_records_dir.clone().unwrap_or_else(default);
         let unwritable = || {
             let dir = dir.display();
             format!("{dir}: it cannot be written; specify a persistent directory with --records")

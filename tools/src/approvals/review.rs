@@ -29,7 +29,8 @@ pub(crate) struct VerifiedChange {
     pub(crate) report: PendingRecordReport,
     pub(crate) approved_by: Vec<String>,
     /// The quorum once the record is in force.
-    quorum: usize,
+    #[serde(rename = "quorum")]
+    new_quorum_size: usize,
     warnings: Vec<String>,
     pub(super) review: OfflineRecordReviewData,
     #[serde(skip)]
@@ -68,9 +69,14 @@ impl TryFrom<PendingRecordReport> for VerifiedChange {
         let mut warnings = seat_warnings(&old, &new);
         warnings.extend(rule_warnings(&review));
         Ok(Self {
-            report: PendingRecordReport::new(signed, claimed.record_hash, &old, claimed.waits_for),
+            report: PendingRecordReport::new(
+                signed,
+                claimed.record_hash,
+                &old,
+                claimed.reason_not_voting_yet,
+            ),
             approved_by: approvers(&chain, review.offline_keys.as_ref(), &old, signed),
-            quorum: new.quorum(),
+            new_quorum_size: new.quorum(),
             warnings,
             review,
             chain,
@@ -124,7 +130,7 @@ impl VerifiedChange {
                 "{} of {} -> {} of {}",
                 old.quorum(),
                 old.len(),
-                self.quorum,
+                self.new_quorum_size,
                 record.members.len()
             ),
         ));
@@ -142,7 +148,7 @@ impl VerifiedChange {
         facts.push(("Approvals", approvers));
         facts.extend(
             report
-                .waits_for
+                .reason_not_voting_yet
                 .as_ref()
                 .map(|why| ("Waits for", why.message.clone())),
         );
@@ -195,7 +201,7 @@ impl VerifiedChange {
         let new = match self.record().kind.params() {
             Some(ParamsChange::Set(request)) => request.new_values.entries(),
             Some(ParamsChange::Cancel | ParamsChange::Revoke) => schedule
-                .in_force
+                .params_before_scheduled_change
                 .entries()
                 .into_iter()
                 .filter(|entry| !old.contains(entry))
@@ -253,7 +259,7 @@ impl VerifiedChange {
 }
 
 fn expiry_text(motion: &Motion) -> String {
-    let time = UNIX_EPOCH.checked_add(Duration::from_secs(motion.expires_at));
+    let time = UNIX_EPOCH.checked_add(Duration::from_secs(motion.expires_at_unix_s));
     time.map_or_else(|| "never".to_owned(), output::time_text)
 }
 
@@ -310,7 +316,7 @@ fn rule_warnings(review: &OfflineRecordReviewData) -> Vec<String> {
     };
 
     let genesis_params = GenesisOnlyParams {
-        timing: review.timing.clone(),
+        timing: review.consensus_timing.clone(),
         max_log_bytes_per_block: None,
     };
     let mut warnings: Vec<String> = genesis_params
@@ -319,13 +325,13 @@ fn rule_warnings(review: &OfflineRecordReviewData) -> Vec<String> {
         .map(ToString::to_string)
         .collect();
 
-    if let Some(release) = request.new_values.oldest_release {
+    if let Some(release) = request.new_values.oldest_allowed_release {
         warnings.push(format!(
             "this cannot be undone: nodes and followers of releases before {release} stop, and cannot open their data"
         ));
     }
 
-    if let Some(contract) = request.new_values.account_rules {
+    if let Some(contract) = request.new_values.account_rules_contract {
         let effect = match contract.non_zero() {
             Some(_) => {
                 "this contract can refuse every sender but the administrators. Compare its address digit by digit"

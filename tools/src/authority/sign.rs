@@ -41,10 +41,10 @@ const DOMAINS: [&[u8]; 8] = [
 #[derive(Args, Clone, Debug)]
 pub struct SignArgs {
     /// File with the authority key.
-    #[arg(long, value_name = "FILE")]
-    pub key: PathBuf,
+    #[arg(id = "key", long = "key", value_name = "FILE")]
+    pub authority_key_file: PathBuf,
     #[command(flatten)]
-    records: RecordsArgs,
+    signed_records: RecordsArgs,
     #[command(flatten)]
     password: PasswordArgs,
 }
@@ -65,7 +65,7 @@ fn signature(args: &SignArgs, bytes: &[u8]) -> anyhow::Result<Signature> {
         "standard input: it is nothing that an authority signs; pass on what the registry writes, unchanged"
     );
 
-    let key = read_key_with(&args.key, &args.password)?;
+    let key = read_key_with(&args.authority_key_file, &args.password)?;
     let unreadable =
         "standard input: the message cannot be read; is this binary older than the registry?";
 
@@ -73,13 +73,17 @@ fn signature(args: &SignArgs, bytes: &[u8]) -> anyhow::Result<Signature> {
     // second record with the same number signed.
     if bytes.starts_with(domain::RECORD) {
         let (chain, record) = EpochRecord::from_sign_bytes(bytes).context(unreadable)?;
-        args.records
-            .reserve_epoch(&args.key, &chain, record.number, record.hash(&chain))?;
+        args.signed_records.reserve_epoch(
+            &args.authority_key_file,
+            &chain,
+            record.number,
+            record.hash(&chain),
+        )?;
     } else if bytes.starts_with(domain::SHORT) {
         let short = ShortSigningPayload::parse(bytes).context(unreadable)?;
         if let SignedMessageSubject::Record(chain) = short.subject {
-            args.records.reserve_epoch(
-                &args.key,
+            args.signed_records.reserve_epoch(
+                &args.authority_key_file,
                 &chain,
                 Epoch(short.epoch_or_directive_number),
                 short.full_payload_digest,

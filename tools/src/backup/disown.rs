@@ -35,8 +35,8 @@ pub(super) struct DisownArgs {
     #[arg(long)]
     accept_data_loss: bool,
     /// File from `axolotl authority accept-loss --disown N` or `axolotl owner accept-loss --disown N`, if the chain has offline keys or owners.
-    #[arg(long, value_name = "FILE")]
-    approvals: Option<PathBuf>,
+    #[arg(id = "approvals", long = "approvals", value_name = "FILE")]
+    loss_approvals_file: Option<PathBuf>,
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub(super) struct DisownArgs {
 
 /// Passes the decision to the registry, and waits until the archiver has stored or refused it.
 pub(super) async fn run(args: &DisownArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
-    let approvals = read_approvals(args.approvals.as_deref())?;
+    let approvals = read_approvals(args.loss_approvals_file.as_deref())?;
     let registry = args
         .chain
         .operator(&args.chain.find(sources, ChainSearchPurpose::Backup)?)?;

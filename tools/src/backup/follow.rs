@@ -182,7 +182,7 @@ impl Archiver {
         let started = Instant::now();
 
         // An archiver that was started by hand exits at once on a mistake that no retry corrects.
-        if !self.job.args.supervised {
+        if !self.job.args.is_supervised_by_registry {
             match self.job.session().await {
                 Err(error) if error.downcast_ref().is_some_and(ArchiveError::is_transient) => {}
                 opened => {
@@ -297,7 +297,7 @@ impl Archiver {
 
         let oldest_on_nodes = nodes
             .iter()
-            .map(|source| source.oldest_block)
+            .map(|source| source.oldest_held_block)
             .min()
             .unwrap_or_default();
         let reusable_writer = stream_state
@@ -323,7 +323,7 @@ impl Archiver {
         let from = writer.begin_stream();
         let node = nodes
             .into_iter()
-            .find(|source| source.oldest_block <= from.next())
+            .find(|source| source.oldest_held_block <= from.next())
             .with_context(|| format!("no node has block {} any more", from.next()))?
             .node;
         let failures = &mut stream_state.consecutive_failures;
@@ -399,11 +399,11 @@ impl Archiver {
                 .await
                 .inspect_err(|_| self.make_room(session, &line))?;
             *last_base_taken_at = Some(Instant::now());
-            session.apply_retention(&base.holdings.chain_end.timelines);
+            session.apply_retention(&base.held_blocks.chain_end.timelines);
 
             // Prefer the base's timelines: unlike a stream, a base also shows a record that no
             // block carries yet.
-            line.clone_from(&base.holdings.chain_end.timelines);
+            line.clone_from(&base.held_blocks.chain_end.timelines);
             catalog.base_snapshots.push(base);
         }
 
@@ -477,7 +477,7 @@ impl Archiver {
                 let archived = ArchivedBlock {
                     height: end.height,
                     timestamp: end.timestamp,
-                    was_head_of_source_node: frame.is_at_head,
+                    was_head_of_source_node: frame.is_sender_at_head,
                 };
 
                 // Clear a failure only if the stream has made progress, or had nothing to send.
@@ -603,7 +603,7 @@ impl Archiver {
             // when the nodes' release is too old for packs.
             failing_since = packed.is_err().then(|| failing_since.unwrap_or(started));
             let base = &restorable.newest_base;
-            let needs_packs = base.holdings.oldest_block == base.height();
+            let needs_packs = base.held_blocks.oldest_block_height == base.height();
             let is_lasting =
                 needs_packs && failing_since.is_some_and(|since| since.elapsed() > RETRY_INTERVAL);
             let failure = packed.as_ref().err().filter(|_| is_lasting).map(|error| {
@@ -752,7 +752,11 @@ impl Archiver {
 
     /// Repairs damage, looks for gaps between segments, and takes a base when one is due, for ever.
     async fn keep_bases(&self) -> anyhow::Result<()> {
-        let interval = self.job.args.every.unwrap_or(DEFAULT_BASE_INTERVAL);
+        let interval = self
+            .job
+            .args
+            .backup_interval
+            .unwrap_or(DEFAULT_BASE_INTERVAL);
         let mut backoff = SEGMENT_INTERVAL;
         let mut next_listing_at = Instant::now();
         let mut segment_count = 0;
@@ -803,10 +807,13 @@ impl Archiver {
                 next_listing_at = Instant::now() + list_pause(segment_count);
             }
 
-            let base_age_secs = UNIX_EPOCH.elapsed()?.as_secs().abs_diff(base.taken);
+            let base_age_secs = UNIX_EPOCH
+                .elapsed()?
+                .as_secs()
+                .abs_diff(base.started_at_unix_secs);
             let is_base_due = base_age_secs >= interval.as_secs();
             // A new timeline gets its own base, so that it does not depend on its parent.
-            let has_new_timeline = base.holdings.chain_end.timelines.0.len() < line.0.len();
+            let has_new_timeline = base.held_blocks.chain_end.timelines.0.len() < line.0.len();
             if !(repair_needs_base || is_base_due || has_new_timeline) {
                 continue;
             }
@@ -818,7 +825,7 @@ impl Archiver {
                             restorable.newest_base = base.clone();
                         }
                     });
-                    session.apply_retention(&base.holdings.chain_end.timelines);
+                    session.apply_retention(&base.held_blocks.chain_end.timelines);
                     SEGMENT_INTERVAL
                 }
                 Err(error) => {
@@ -857,7 +864,7 @@ impl Archiver {
             let mut progress = ArchiverReport {
                 newest_restorable_block: state.unreported_block.filter(|_| restorable.is_some()),
                 first_unrestorable_block: is_all_lost.then_some(Height(0)),
-                failure: state
+                current_error: state
                     .block_archiving_failure
                     .or(report_failure.take())
                     .or(state.packing_failure),
@@ -870,32 +877,32 @@ impl Archiver {
             }) = &restorable
             {
                 let url = self.job.destination_url.to_string();
-                progress.oldest_block = state
+                progress.oldest_archived_block = state
                     .oldest_restorable_height
-                    .or(Some(newest_base.holdings.oldest_block));
+                    .or(Some(newest_base.held_blocks.oldest_block_height));
                 progress.archive_identity = Some(self.archive_identity(session));
                 session.scrub_findings.add_to_report(&mut progress, &url);
 
                 if !state.blocks_of_lost_packs.is_empty() {
                     let failure =
                         format!("{url}: {}", lost_packs_advice(&state.blocks_of_lost_packs));
-                    progress.failure.get_or_insert(failure);
+                    progress.current_error.get_or_insert(failure);
                     progress.last_verified_block = None;
                 }
                 if let Some(timeline) = state.disowned_timeline {
                     progress.disowned_timeline = Some(timeline.first_epoch);
                     // Also set `failure`, because a registry of release 0.6 reads only that field.
-                    progress.failure = Some(format!("{url}: {}", TimelineDisowned(timeline)));
+                    progress.current_error = Some(format!("{url}: {}", TimelineDisowned(timeline)));
                 }
             }
 
-            if let Some(failure) = &progress.failure
-                && progress.failure != printed_failure
+            if let Some(failure) = &progress.current_error
+                && progress.current_error != printed_failure
             {
                 output::note(&format!("warning: {failure}"));
                 is_announced = false;
             }
-            printed_failure.clone_from(&progress.failure);
+            printed_failure.clone_from(&progress.current_error);
 
             let archived = progress.newest_restorable_block;
             let is_restorable = restorable.is_some();
@@ -950,7 +957,7 @@ impl Archiver {
         BackupArchiveIdentity {
             location_hash: self.job.location_hash(),
             encryption_key_fingerprint: session.archive.fingerprint(),
-            is_archiver_supervised: self.job.args.supervised,
+            is_archiver_supervised: self.job.args.is_supervised_by_registry,
         }
     }
 
@@ -1051,7 +1058,7 @@ async fn head_of(session: &ArchiveSession, node: &NodeId) -> anyhow::Result<Chai
         for block in frame.blocks {
             history.follow(&block.into())?;
         }
-        if frame.is_at_head {
+        if frame.is_sender_at_head {
             return Ok(history.position());
         }
     }

@@ -42,7 +42,7 @@ impl MissingBlocksRestorer {
         spare_dir: Option<&Path>,
     ) -> anyhow::Result<()> {
         let reader = HistoryReader::new(&session.registry, None);
-        let missing = reader.query_missing_blocks().await?.missing_blocks;
+        let missing = reader.query_missing_blocks().await?.blocks_no_node_holds;
         if missing.is_empty() {
             self.last_attempt = None;
             return Ok(());

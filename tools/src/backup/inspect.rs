@@ -37,9 +37,10 @@ use crate::snapshot::restart::limits::{RestartRefusal, SUCCESSOR_ADVICE};
 pub(super) struct InspectArgs {
     /// A directory or s3:// URL that `axolotl backup` wrote to, or one backup in such a directory [default: BACKUP_URL of the
     /// settings, with their password and credentials].
-    backup: Option<PathBuf>,
+    #[arg(id = "backup", value_name = "BACKUP")]
+    backup_dir_or_url: Option<PathBuf>,
     #[command(flatten)]
-    access: AccessArgs,
+    backup_credentials: AccessArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -69,7 +70,7 @@ impl InspectArgs {
     fn resolve(&self, sources: &SettingSources) -> Result<(BackupUrl, Self), UsageError> {
         let setting = |name| Some(PathBuf::from(sources.get(Role::Registry, name)?.text));
         let mut args = self.clone();
-        if let Some(named) = &self.backup {
+        if let Some(named) = &self.backup_dir_or_url {
             return Ok((url_of(named)?, args));
         }
 
@@ -78,7 +79,7 @@ impl InspectArgs {
                 "name a backup, or with --config the settings that have BACKUP_URL".to_owned(),
             )
         })?;
-        let access = &mut args.access;
+        let access = &mut args.backup_credentials;
         access.password_file = access
             .password_file
             .take()
@@ -105,7 +106,7 @@ pub(crate) fn block_time(timestamp: u64) -> String {
 pub(super) fn list(args: &InspectArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let (url, args) = args.resolve(sources)?;
     let Some(directory) = plain_directory(&url) else {
-        let password = args.access.password()?;
+        let password = args.backup_credentials.password()?;
         return inspect_archive(&args, &url, &password, sources, InspectionDepth::Names);
     };
 
@@ -116,10 +117,10 @@ pub(super) fn list(args: &InspectArgs, sources: &SettingSources) -> anyhow::Resu
     ensure!(!manifests.is_empty(), "{url}: {}", ArchiveError::NoArchive);
     let rows = manifests.iter().map(|manifest| {
         [
-            manifest.name.clone(),
+            manifest.directory_name.clone(),
             manifest.summary.height.to_string(),
             manifest.oldest_block.to_string(),
-            manifest.time.clone(),
+            manifest.started_at_rfc3339.clone(),
         ]
         .map(table::plain)
     });
@@ -142,9 +143,9 @@ pub(super) async fn verify(
 ) -> anyhow::Result<ExitCode> {
     let (url, args) = given.common.resolve(sources)?;
     let Some(directory) = plain_directory(&url) else {
-        let password = args.access.password()?;
+        let password = args.backup_credentials.password()?;
         if given.accept_lost_history {
-            let listed = ListedArchive::open(&url, &args.access, &password, sources)?;
+            let listed = ListedArchive::open(&url, &args.backup_credentials, &password, sources)?;
             let accepted = forget_lost_packs(&listed.archive).with_context(|| url.to_string())?;
             output::note(&format!("The loss of {accepted} is accepted."));
         }
@@ -157,7 +158,8 @@ pub(super) async fn verify(
             "{url} is no archive, and has no packs; omit --accept-lost-history"
         ))
     );
-    let outcome = verify_single(directory, args.access.password_file.as_deref()).await?;
+    let outcome =
+        verify_single(directory, args.backup_credentials.password_file.as_deref()).await?;
     if args.output.json {
         output::print_json(&outcome)?;
     } else {
@@ -174,16 +176,19 @@ struct TimelineReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     full_name: Option<String>,
     /// First and last height of each range.
-    restorable: Vec<(Height, Height)>,
+    #[serde(rename = "restorable")]
+    restorable_height_ranges: Vec<(Height, Height)>,
     /// The heights below the restorable ones, which are intact, but from which the chain cannot
     /// restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     not_restorable: Option<UnrestorableHeights>,
     /// The lowest block that comes back with the last restorable one.
-    oldest_block: Option<Height>,
+    #[serde(rename = "oldest_block")]
+    oldest_restored_height: Option<Height>,
     last_block: Height,
     last_block_time: Option<String>,
-    bases: usize,
+    #[serde(rename = "bases")]
+    base_snapshot_count: usize,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     disowned: bool,
 }
@@ -219,7 +224,7 @@ impl TimelineReport {
         let has_same_number = |other: &ArchivedTimeline| {
             other.id != branch.id && other.id.first_epoch == branch.id.first_epoch
         };
-        let is_number_ambiguous = listed.branches.iter().any(has_same_number);
+        let is_number_ambiguous = listed.timelines.iter().any(has_same_number);
 
         Self {
             timeline: branch.id.first_epoch,
@@ -229,14 +234,14 @@ impl TimelineReport {
                 code: refusal.code(),
                 refusal,
             }),
-            oldest_block: end.and_then(|(newest, range)| {
+            oldest_restored_height: end.and_then(|(newest, range)| {
                 listed.catalog.oldest_block(&newest.timelines, *range.end())
             }),
-            restorable: restorable.collect(),
+            restorable_height_ranges: restorable.collect(),
             last_block: branch.highest_listed_height,
             disowned: branch.is_disowned,
             last_block_time: last_position.map(|last| block_time(last.timestamp)),
-            bases: listed
+            base_snapshot_count: listed
                 .catalog
                 .base_snapshots
                 .iter()
@@ -274,7 +279,10 @@ impl TimelineReport {
 
     /// Returns the blocks that the archive has below a gap in the timeline's history.
     fn stranded(&self, listed: &ListedArchive, branch: &ArchivedTimeline) -> BlockRanges {
-        let Some((newest, oldest)) = branch.newest_readable_block.as_ref().zip(self.oldest_block)
+        let Some((newest, oldest)) = branch
+            .newest_readable_block
+            .as_ref()
+            .zip(self.oldest_restored_height)
         else {
             return BlockRanges::default();
         };
@@ -284,7 +292,7 @@ impl TimelineReport {
 
     fn cells(&self) -> [table::Cell; 5] {
         let ranges: Vec<_> = self
-            .restorable
+            .restorable_height_ranges
             .iter()
             .map(|(first, last)| format!("{first} to {last}"))
             .collect();
@@ -306,8 +314,8 @@ impl TimelineReport {
                 self.last_block,
                 self.last_block_time.as_deref().unwrap_or("an unknown time")
             ),
-            self.bases.to_string(),
-            self.oldest_block
+            self.base_snapshot_count.to_string(),
+            self.oldest_restored_height
                 .map_or_else(|| "none".to_owned(), |oldest| oldest.to_string()),
         ]
         .map(table::plain)
@@ -322,7 +330,7 @@ fn read_all(listed: &mut ListedArchive, url: &BackupUrl) -> anyhow::Result<()> {
         .with_context(|| url.to_string())?;
 
     for newest in listed
-        .branches
+        .timelines
         .clone()
         .into_iter()
         .filter_map(|branch| branch.newest_readable_block)
@@ -350,11 +358,11 @@ fn faults_of_timelines(listed: &ListedArchive, timelines: &[TimelineReport]) -> 
         return vec!["the archive has no base snapshot yet".to_owned()];
     }
 
-    let live = listed.branches.iter().filter(|branch| !branch.is_disowned);
+    let live = listed.timelines.iter().filter(|branch| !branch.is_disowned);
     let latest = live.map(|branch| branch.id).max();
 
     let mut faults = Vec::new();
-    for (report, branch) in timelines.iter().zip(&listed.branches) {
+    for (report, branch) in timelines.iter().zip(&listed.timelines) {
         let number = report.timeline;
         for loss in report.losses(listed, branch) {
             // Nothing repairs a disowned timeline, and it must not fail the check of the live ones.
@@ -368,7 +376,7 @@ fn faults_of_timelines(listed: &ListedArchive, timelines: &[TimelineReport]) -> 
         if let Some(UnrestorableHeights { refusal, .. }) = &report.not_restorable {
             let text = format!("timeline {number}: {refusal}. {SUCCESSOR_ADVICE}");
             let is_latest = Some(branch.id) == latest;
-            if is_latest && report.restorable.is_empty() {
+            if is_latest && report.restorable_height_ranges.is_empty() {
                 faults.push(text);
             } else {
                 output::note(&format!("warning: {text}"));
@@ -394,7 +402,7 @@ fn inspect_archive(
     sources: &SettingSources,
     depth: InspectionDepth,
 ) -> anyhow::Result<ExitCode> {
-    let mut listed = ListedArchive::open(url, &args.access, password, sources)?;
+    let mut listed = ListedArchive::open(url, &args.backup_credentials, password, sources)?;
     if depth == InspectionDepth::Contents {
         read_all(&mut listed, url)?;
     }
@@ -406,7 +414,7 @@ fn inspect_archive(
 
     let highest = restartable::highest_epoch(&listed, registry.as_ref());
     let mut timelines = Vec::new();
-    for branch in &listed.branches {
+    for branch in &listed.timelines {
         let refusal = restartable::last_refusal(&listed, branch, highest)?;
         timelines.push(TimelineReport::of(&listed, branch, refusal));
     }
@@ -471,8 +479,8 @@ pub(super) async fn verify_single(
     Ok(VerifiedBackupReport {
         path: path.to_owned(),
         manifest,
-        password_checked: password.is_some(),
-        removed: Vec::new(),
-        seconds: started.elapsed().as_secs_f64(),
+        was_registry_backup_decrypted: password.is_some(),
+        removed_backups: Vec::new(),
+        elapsed_secs: started.elapsed().as_secs_f64(),
     })
 }

@@ -122,7 +122,10 @@ async fn await_archiver(registry: &RegistryClient) -> anyhow::Result<()> {
     let deadline = Instant::now() + START_TIMEOUT;
     loop {
         let status: StatusResponse = registry.status().await?;
-        match status.backup_archive.and_then(|archive| archive.failure) {
+        match status
+            .backup_archive
+            .and_then(|archive| archive.current_error)
+        {
             None => return Ok(()),
             Some(failure) if Instant::now() >= deadline => {
                 bail!("a new archive is allowed, but the archiver still fails: {failure}")

@@ -76,7 +76,7 @@ pub(super) async fn step(
         first_of_chain: session.spec.origin().first_block(),
         oldest_on_nodes: nodes
             .iter()
-            .map(|node| node.oldest_block)
+            .map(|node| node.oldest_held_block)
             .min()
             .unwrap_or_default(),
         // Treat lost packs as if they were below the base, so that they are rewritten at once.
@@ -93,7 +93,7 @@ pub(super) async fn step(
         let unavailable = HistoryReader::new(&session.registry, None)
             .query_missing_blocks()
             .await?
-            .missing_blocks;
+            .blocks_no_node_holds;
         settled = settled.union(&unavailable);
     }
     let Some(wanted) = next_step(&settled, heights) else {
@@ -135,7 +135,7 @@ async fn pack_from_any_node<'a>(
 ) -> anyhow::Result<Vec<HistoryPack>> {
     let mut outcome = Ok(Vec::new());
     let first = writer().first();
-    for BackupSource { node, .. } in nodes.iter().filter(|node| node.oldest_block <= first) {
+    for BackupSource { node, .. } in nodes.iter().filter(|node| node.oldest_held_block <= first) {
         let mut writer = writer();
         let copied = copy(session, node, &mut writer).await;
 
@@ -179,7 +179,7 @@ async fn copy(
                 return Ok(());
             }
         }
-        if frame.is_at_head {
+        if frame.is_sender_at_head {
             break;
         }
     }

@@ -15,7 +15,7 @@ pub fn archived_registry(
     args: &BackUpArgs,
     sources: &SettingSources,
 ) -> anyhow::Result<Option<ArchivedRegistry>> {
-    let url = url_of(&args.file)?;
+    let url = url_of(&args.backup_location)?;
     if plain_directory(&url).is_some() {
         return Ok(None);
     }

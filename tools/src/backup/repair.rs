@@ -83,7 +83,7 @@ impl ArchiveRepairer<'_> {
     async fn attempt(&self, pending: &mut PendingRepair) -> anyhow::Result<bool> {
         let session = self.session;
         let damage = &pending.finding.damage.clone();
-        let has_newer_base = self.newest_base.taken >= pending.found_at_unix_secs;
+        let has_newer_base = self.newest_base.started_at_unix_secs >= pending.found_at_unix_secs;
 
         match damage {
             ArchiveDamage::Unreadable(part) => match self.scrub.examine(ArchiveDamage::clone(part))
@@ -121,9 +121,9 @@ impl ArchiveRepairer<'_> {
                 // The base may hold the only copy of some blocks. If a node has those blocks, wait
                 // until they are packed.
                 let nodes = source::nodes(&session.registry, &session.options).await?;
-                let oldest = base.holdings.oldest_block;
+                let oldest = base.held_blocks.oldest_block_height;
                 ensure!(
-                    nodes.iter().all(|node| node.oldest_block > oldest),
+                    nodes.iter().all(|node| node.oldest_held_block > oldest),
                     RepairNeedsPacks
                 );
                 bail!(
@@ -152,11 +152,11 @@ impl ArchiveRepairer<'_> {
             }
             _ if self.scrub.check(damage)?.is_none() => return Ok(false),
             ArchiveDamage::Pack(pack) => {
-                packing::rewrite(session, self.scrub.ancestry, *pack).await?
+                packing::rewrite(session, self.scrub.ancestry, *pack).await?;
             }
             ArchiveDamage::Genesis => session.save_genesis().await?,
             ArchiveDamage::Registry => {
-                drop(session.save_registry(self.scrub.ancestry.current()).await?)
+                session.save_registry(self.scrub.ancestry.current()).await?;
             }
             ArchiveDamage::Manifest { id } => self.scrub.rebuild_manifest(id).map_err(|error| {
                 match error.lost_object() {
@@ -223,7 +223,7 @@ impl ArchiveRepairer<'_> {
         let nodes = source::nodes(&self.session.registry, &self.session.options).await?;
         for source in nodes
             .iter()
-            .filter(|source| source.oldest_block <= *hole.heights.start())
+            .filter(|source| source.oldest_held_block <= *hole.heights.start())
         {
             match self.copy(hole, &source.node).await {
                 Ok(()) => return Ok(true),
@@ -258,7 +258,7 @@ impl ArchiveRepairer<'_> {
                     return Ok(());
                 }
             }
-            if frame.is_at_head {
+            if frame.is_sender_at_head {
                 break;
             }
         }

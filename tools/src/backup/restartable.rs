@@ -48,7 +48,7 @@ pub(super) fn last_refusal(
     };
 
     let latest = listed
-        .branches
+        .timelines
         .iter()
         .filter(|other| !other.is_disowned)
         .filter(|other| other.id.first_epoch > branch.id.first_epoch)
@@ -93,7 +93,7 @@ fn position_at(
         .iter()
         .rfind(|stage| stage.base_snapshot.height() <= height);
     let stage = stage.context("the block is below every base snapshot")?;
-    let mut position = stage.base_snapshot.holdings.chain_end.clone();
+    let mut position = stage.base_snapshot.held_blocks.chain_end.clone();
 
     let leg = stage
         .segments_with_last_height
@@ -108,8 +108,8 @@ fn position_at(
             .filter_map(|block| block.proof.certificate())
             .find(|certificate| certificate.height == height.next());
         match next {
-            Some(certificate) if certificate.epoch != end.epoch => {
-                position.epoch = certificate.epoch;
+            Some(certificate) if certificate.epoch != end.next_block_epoch => {
+                position.next_block_epoch = certificate.epoch;
             }
             _ => position = end,
         }

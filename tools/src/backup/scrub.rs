@@ -158,7 +158,9 @@ impl ScrubFindings {
         // A restore cannot bring back the blocks in or below a damaged pack.
         for entry in &state.pending_repairs {
             if let ArchiveDamage::Pack(pack) = &entry.finding.damage {
-                progress.oldest_block = progress.oldest_block.max(Some(pack.0.last_height.next()));
+                progress.oldest_archived_block = progress
+                    .oldest_archived_block
+                    .max(Some(pack.0.last_height.next()));
             }
         }
 
@@ -188,7 +190,7 @@ impl ScrubFindings {
                 .map_or("it is being repaired".to_owned(), |why| {
                     format!("its repair failed: {why}")
                 });
-            progress.failure = Some(format!("{url}: {}; {repair}", finding.cause));
+            progress.current_error = Some(format!("{url}: {}; {repair}", finding.cause));
             progress.first_unrestorable_block = finding.first_unrestorable_height;
             progress
                 .newest_restorable_block

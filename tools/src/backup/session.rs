@@ -42,7 +42,7 @@ pub(super) struct ArchiveSession {
     pub(super) options: TakeArgs,
     pub(super) scrub_findings: Arc<ScrubFindings>,
     password: Password,
-    frontier_watch: Mutex<ArchiveEndWatcher>,
+    archive_end_watcher: Mutex<ArchiveEndWatcher>,
     /// Held during retention, which several threads start, and while a manifest is written again.
     retention_lock: Mutex<()>,
 }
@@ -88,7 +88,7 @@ impl ArchiveSession {
 
         let archive = Arc::new(archive);
         let session = Self {
-            frontier_watch: ArchiveEndWatcher::new(Arc::clone(&archive)).into(),
+            archive_end_watcher: ArchiveEndWatcher::new(Arc::clone(&archive)).into(),
             archive,
             spec,
             registry,
@@ -155,7 +155,7 @@ impl ArchiveSession {
     }
 
     pub(super) fn watch(&self) -> MutexGuard<'_, ArchiveEndWatcher> {
-        self.frontier_watch.lock()
+        self.archive_end_watcher.lock()
     }
 
     /// Reports how far the archive reaches, and returns whether that shows the site to be an old
@@ -265,7 +265,7 @@ impl ArchiveSession {
         let summary = BackupSummary {
             height: contents.height,
             state_root: Hash(contents.state_root.0),
-            state_only: false,
+            is_state_only: false,
             source_node: source,
             size_bytes: bytes,
         };
@@ -286,7 +286,7 @@ impl ArchiveSession {
             archive: &self.archive,
             spec: &self.spec,
             ancestry: line,
-            retained_base_count: self.options.keep,
+            retained_base_count: self.options.backups_to_keep,
             on_bytes_read: pace,
         }
     }
@@ -310,7 +310,7 @@ impl ArchiveSession {
     /// Applies `--keep`. A failure is a warning, since nothing is lost by it.
     pub(super) fn apply_retention(&self, line: &TimelineAncestry) {
         let _guard = self.retention_lock.lock();
-        if let Some(keep) = self.options.keep
+        if let Some(keep) = self.options.backups_to_keep
             && let Err(error) = retain(&self.archive, line, keep)
         {
             output::note(&format!("warning: older backups are kept: {error}"));

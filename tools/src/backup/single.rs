@@ -51,10 +51,11 @@ const GENESIS_NICENESS: i32 = 10;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Manifest {
     /// The name of the backup's directory. Retention never removes a backup that was renamed.
-    pub(crate) name: String,
+    #[serde(rename = "name")]
+    pub(crate) directory_name: String,
     /// When the backup was started: RFC 3339 with milliseconds, which sorts as text.
-    #[serde(deserialize_with = "axolotl_common::text::read")]
-    pub(super) time: String,
+    #[serde(rename = "time", deserialize_with = "axolotl_common::text::read")]
+    pub(super) started_at_rfc3339: String,
     pub(super) chain_id: u64,
     pub(crate) genesis_hash: Hash,
     #[serde(flatten)]
@@ -81,15 +82,15 @@ impl Manifest {
         summary: BackupSummary,
     ) -> Self {
         Self {
-            name,
-            time: humantime::format_rfc3339_millis(started).to_string(),
+            directory_name: name,
+            started_at_rfc3339: humantime::format_rfc3339_millis(started).to_string(),
             chain_id: spec.chain.id.0,
             genesis_hash: spec.chain.genesis_hash,
             summary,
             oldest_block: contents.oldest_block(),
             timelines: Some(timelines),
             accounts: contents.accounts,
-            slots: contents.slots,
+            slots: contents.storage_slots,
             has_authority_key: None,
         }
     }

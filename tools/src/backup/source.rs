@@ -65,7 +65,7 @@ impl ThrottledDownload {
         Self {
             response,
             display_name: name,
-            max_bytes_per_second: options.max_rate,
+            max_bytes_per_second: options.max_bytes_per_second,
             next_read_at: Instant::now(),
             spinner,
             stall_timeout: STALL_TIMEOUT,
@@ -142,12 +142,12 @@ pub(super) async fn nodes(
 ) -> anyhow::Result<Vec<BackupSource>> {
     let sources: Vec<BackupSource> = registry.read("/backup/sources").await?;
 
-    if let Some(node) = &options.source {
+    if let Some(node) = &options.source_node {
         let unlisted = BackupSource {
             node: node.clone(),
             is_validator: false,
             // The oldest block of an unlisted node is unknown, so assume that it has every block.
-            oldest_block: Height(0),
+            oldest_held_block: Height(0),
         };
         let listed = sources.into_iter().find(|source| source.node == *node);
         return Ok(vec![listed.unwrap_or(unlisted)]);
@@ -168,11 +168,11 @@ pub(super) fn candidates(
 ) -> Vec<NodeId> {
     if !state_only {
         let has_all_blocks =
-            |source: &BackupSource| origin.is_history_complete(source.oldest_block);
+            |source: &BackupSource| origin.is_history_complete(source.oldest_held_block);
         if sources.iter().any(has_all_blocks) {
             sources.retain(has_all_blocks);
         }
-        sources.sort_by_key(|source| source.oldest_block);
+        sources.sort_by_key(|source| source.oldest_held_block);
     }
 
     sources

@@ -170,14 +170,14 @@ pub(crate) fn newest_backup_in(directory: &Path) -> anyhow::Result<SingleBackupD
         .pop()
         .ok_or(ArchiveError::NoArchive)
         .with_context(|| path.to_string())?;
-    Ok(SingleBackupDir::at(&directory.join(newest.name)))
+    Ok(SingleBackupDir::at(&directory.join(newest.directory_name)))
 }
 
 /// An archive, and what it held when it was opened.
 pub(crate) struct ListedArchive {
     pub(crate) archive: Arc<Archive>,
     pub(crate) catalog: ArchiveCatalog,
-    pub(crate) branches: Vec<ArchivedTimeline>,
+    pub(crate) timelines: Vec<ArchivedTimeline>,
     /// The objects that were found missing or damaged.
     pub(crate) lost_objects: Vec<ArchiveError>,
 }
@@ -217,7 +217,7 @@ impl ListedArchive {
         let mut lost = Vec::new();
         let mut catalog = archive.catalog(&mut lost)?;
         Ok(Self {
-            branches: archive.branches(&mut catalog, &mut lost)?,
+            timelines: archive.branches(&mut catalog, &mut lost)?,
             archive: Arc::new(archive),
             catalog,
             lost_objects: lost,
@@ -226,12 +226,12 @@ impl ListedArchive {
 
     /// Returns the highest epoch in any of the archive's timelines.
     pub(crate) fn highest_epoch(&self) -> Epoch {
-        let first_epochs = self.branches.iter().map(|branch| branch.id.first_epoch);
+        let first_epochs = self.timelines.iter().map(|branch| branch.id.first_epoch);
         let last_epochs = self
-            .branches
+            .timelines
             .iter()
             .filter_map(|branch| branch.newest_readable_block.as_ref())
-            .map(|newest| newest.epoch);
+            .map(|newest| newest.next_block_epoch);
         first_epochs.chain(last_epochs).max().unwrap_or_default()
     }
 

@@ -67,8 +67,8 @@ pub(super) async fn take(
 
 fn retention(options: &TakeArgs) -> Option<BackupRetention> {
     Some(BackupRetention {
-        backups_to_keep: options.keep?,
-        may_remove_last_copy: options.force,
+        backups_to_keep: options.backups_to_keep?,
+        may_remove_last_copy: options.may_remove_last_copy,
     })
 }
 
@@ -115,7 +115,7 @@ impl BackupAttempt<'_> {
         let summary = BackupSummary {
             height: contents.height,
             state_root: Hash(contents.state_root.0),
-            state_only: self.options.state_only,
+            is_state_only: self.options.state_only,
             source_node: source,
             size_bytes: small_parts_bytes + chain_bytes,
         };
@@ -146,9 +146,9 @@ impl BackupAttempt<'_> {
         Ok(VerifiedBackupReport {
             path,
             manifest,
-            password_checked: password.is_some(),
-            removed: removed.unwrap_or_default(),
-            seconds: started.elapsed().as_secs_f64(),
+            was_registry_backup_decrypted: password.is_some(),
+            removed_backups: removed.unwrap_or_default(),
+            elapsed_secs: started.elapsed().as_secs_f64(),
         })
     }
 

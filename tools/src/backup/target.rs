@@ -124,7 +124,7 @@ impl BackupDestination {
         let text = serde_json::to_string_pretty(manifest)? + "\n";
         write_atomic(&self.partial_backup.file(MANIFEST), text.as_bytes())?;
 
-        let path = self.path.join(&manifest.name);
+        let path = self.path.join(&manifest.directory_name);
         fs::rename(self.partial_backup.path(), &path).at("rename to", &path)?;
         sync_dir(&self.path)?;
         Ok(path)
@@ -137,16 +137,18 @@ impl BackupDestination {
         new: &Manifest,
         retention: BackupRetention,
     ) -> Vec<PathBuf> {
-        let mut others = backups_in(&self.path, new.summary.state_only);
-        others.retain(|other| other.genesis_hash == new.genesis_hash && other.name != new.name);
-        others.sort_by(|a, b| b.time.cmp(&a.time));
+        let mut others = backups_in(&self.path, new.summary.is_state_only);
+        others.retain(|other| {
+            other.genesis_hash == new.genesis_hash && other.directory_name != new.directory_name
+        });
+        others.sort_by(|a, b| b.started_at_rfc3339.cmp(&a.started_at_rfc3339));
         let is_intact = |backup: &Manifest| {
-            SingleBackupDir::at(&self.path.join(&backup.name)).has_all_bytes(backup)
+            SingleBackupDir::at(&self.path.join(&backup.directory_name)).has_all_bytes(backup)
         };
 
         let mut removed = Vec::new();
         for (old, reason_to_keep) in retention.surplus(new, &others, is_intact) {
-            let path = self.path.join(&old.name);
+            let path = self.path.join(&old.directory_name);
             let outcome = match reason_to_keep {
                 Some(reason) => Err(reason.into()),
                 None => self.remove(&path),
@@ -171,7 +173,10 @@ impl BackupDestination {
         let newest = backups_in(&self.path, state_only)
             .into_iter()
             .filter(|backup| backup.genesis_hash == spec.chain.genesis_hash)
-            .max_by(|a, b| (&a.time, &a.name).cmp(&(&b.time, &b.name)));
+            .max_by(|a, b| {
+                (&a.started_at_rfc3339, &a.directory_name)
+                    .cmp(&(&b.started_at_rfc3339, &b.directory_name))
+            });
         newest.map_or_else(Vec::new, |newest| self.apply_retention(&newest, retention))
     }
 
@@ -211,7 +216,8 @@ fn backups_in(directory: &Path, state_only: bool) -> Vec<Manifest> {
             return None;
         }
         let manifest = SingleBackupDir::at(&entry.path()).manifest().ok()?;
-        (manifest.name == name && manifest.summary.state_only == state_only).then_some(manifest)
+        (manifest.directory_name == name && manifest.summary.is_state_only == state_only)
+            .then_some(manifest)
     };
 
     let entries = fs::read_dir(directory).into_iter().flatten().flatten();
@@ -223,7 +229,7 @@ pub(crate) fn all_backups_in(directory: &Path) -> Vec<Manifest> {
     let mut all = [false, true]
         .map(|state_only| backups_in(directory, state_only))
         .concat();
-    all.sort_by(|a, b| a.time.cmp(&b.time));
+    all.sort_by(|a, b| a.started_at_rfc3339.cmp(&b.started_at_rfc3339));
     all
 }
 
@@ -231,7 +237,7 @@ pub(crate) fn all_backups_in(directory: &Path) -> Vec<Manifest> {
 pub(super) fn newest_backup_time(directory: &Path, state_only: bool) -> Option<SystemTime> {
     backups_in(directory, state_only)
         .into_iter()
-        .filter_map(|backup| humantime::parse_rfc3339(&backup.time).ok())
+        .filter_map(|backup| humantime::parse_rfc3339(&backup.started_at_rfc3339).ok())
         .max()
 }
 

@@ -189,8 +189,8 @@ impl Site {
         let (path, mut manifest) = (self.directory().join(name), of.manifest.clone());
         fs::create_dir(&path).unwrap();
         fs::copy(of.path.join(CHAIN), path.join(CHAIN)).unwrap();
-        name.clone_into(&mut manifest.name);
-        "2001-01-01T00:00:00.000Z".clone_into(&mut manifest.time);
+        name.clone_into(&mut manifest.directory_name);
+        "2001-01-01T00:00:00.000Z".clone_into(&mut manifest.started_at_rfc3339);
         change(&mut manifest);
         fs::write(path.join(MANIFEST), serde_json::to_vec(&manifest).unwrap()).unwrap();
         path
@@ -199,12 +199,12 @@ impl Site {
 
 fn take_args(keep: usize) -> TakeArgs {
     TakeArgs {
-        keep: NonZeroUsize::new(keep),
-        force: false,
+        backups_to_keep: NonZeroUsize::new(keep),
+        may_remove_last_copy: false,
         state_only: false,
-        source: None,
+        source_node: None,
         cpu_percent: 100,
-        max_rate: 1 << 30,
+        max_bytes_per_second: 1 << 30,
     }
 }
 
@@ -212,7 +212,7 @@ fn source(number: u64, oldest: u64) -> BackupSource {
     BackupSource {
         node: NodeId::numbered(number),
         is_validator: true,
-        oldest_block: Height(oldest),
+        oldest_held_block: Height(oldest),
     }
 }
 
@@ -320,12 +320,12 @@ async fn retention_removes_only_older_backups_of_the_same_chain_and_kind() {
     let first = site.take(0, None).await.unwrap();
     let old = site.copy(&first, "axolotl-old", |_| {});
     let future = site.copy(&first, "axolotl-future", |m| {
-        m.time.replace_range(..4, "2999");
+        m.started_at_rfc3339.replace_range(..4, "2999");
     });
     let mut kept = vec![
         site.copy(&first, "axolotl-other", |m| m.genesis_hash = Hash([7; 32])),
-        site.copy(&first, "axolotl-state", |m| m.summary.state_only = true),
-        site.copy(&first, "axolotl-renamed", |m| m.name.push('x')),
+        site.copy(&first, "axolotl-state", |m| m.summary.is_state_only = true),
+        site.copy(&first, "axolotl-renamed", |m| m.directory_name.push('x')),
         site.copy(&first, "axolotl-annotated", |_| {}),
         site.directory().join("axolotl-notes.txt"),
     ];
@@ -335,9 +335,9 @@ async fn retention_removes_only_older_backups_of_the_same_chain_and_kind() {
     site.copy(&first, PARTIAL, |_| {});
 
     let second = site.take(3, None).await.unwrap();
-    assert_eq!(second.removed, [old]);
+    assert_eq!(second.removed_backups, [old]);
     let third = site.take(1, None).await.unwrap();
-    assert_eq!(third.removed, [future, second.path, first.path]);
+    assert_eq!(third.removed_backups, [future, second.path, first.path]);
     kept.push(third.path);
     kept.sort();
     assert_eq!(site.listed(), kept);
@@ -515,7 +515,7 @@ async fn archive_gap_filling_and_retention_work_for_a_chain_whose_first_block_is
     chain.snapshots().stream(&mut snapshot, true).unwrap();
     site.reply("/nodes/node1/snapshot", whole(snapshot));
     let second = session.take_base().await.unwrap().base;
-    session.options.keep = Some(NonZeroUsize::MIN);
+    session.options.backups_to_keep = Some(NonZeroUsize::MIN);
     session.apply_retention(&line);
     let catalog = session.archive.catalog(&mut Vec::new()).unwrap();
     assert_eq!(

@@ -34,30 +34,33 @@ use crate::{
 #[derive(Args, Clone, Debug)]
 pub struct StageArgs {
     /// Directory in which the host's files are mounted, each under its setting's name in lower case.
-    from: PathBuf,
+    #[arg(id = "from", value_name = "FROM")]
+    mounted_host_files_dir: PathBuf,
     /// Directory with the volume of each role, and the directory of BACKUP_URL.
-    to: PathBuf,
+    #[arg(id = "to", value_name = "TO")]
+    role_volumes_dir: PathBuf,
     /// The host's AXOLOTL_CONFIG.
-    #[arg(long, default_value = "")]
-    host_config: String,
+    #[arg(long = "host-config", default_value = "")]
+    #[arg(id = "host_config", value_name = "HOST_CONFIG")]
+    host_config_path: String,
     /// The Compose file runs a follower instead of a chain.
-    #[arg(long)]
-    follower: bool,
+    #[arg(id = "follower", long = "follower")]
+    is_follower: bool,
 }
 
 pub(super) fn run(args: &StageArgs, settings: &ProcessSettings) -> anyhow::Result<()> {
     let mut sources = settings.sources.clone();
-    sources.relocate(&args.from);
-    if args.follower {
+    sources.relocate(&args.mounted_host_files_dir);
+    if args.is_follower {
         return stage_follower(args, settings, &sources);
     }
 
     ensure!(
-        args.host_config.is_empty(),
+        args.host_config_path.is_empty(),
         "AXOLOTL_CONFIG has no effect: Compose reads .env only; use `axolotl up --docker --config FILE`"
     );
     let plan = SettingsPlan::new(&sources, Launcher::Compose);
-    let is_mounted = |path: &str| Path::new(path).starts_with(&args.from);
+    let is_mounted = |path: &str| Path::new(path).starts_with(&args.mounted_host_files_dir);
 
     let faults = Role::SERVICES.into_iter().flat_map(|role| {
         let mut values = plan.of(role).clone();
@@ -94,7 +97,7 @@ pub(super) fn run(args: &StageArgs, settings: &ProcessSettings) -> anyhow::Resul
             credentials.is_some(),
         )?;
         if matches!(url, BackupUrl::Directory(_)) {
-            backup::share(&args.to.join("backup"))?;
+            backup::share(&args.role_volumes_dir.join("backup"))?;
         }
     }
 
@@ -110,7 +113,7 @@ pub(super) fn run(args: &StageArgs, settings: &ProcessSettings) -> anyhow::Resul
             })
             .map(|(_, value)| value.text.as_ref())
             .collect();
-        let volume = args.to.join(role.name());
+        let volume = args.role_volumes_dir.join(role.name());
         mirror_files(&volume, &files).with_context(|| volume.display().to_string())?;
     }
 
@@ -125,7 +128,7 @@ fn stage_follower(
     sources: &SettingSources,
 ) -> anyhow::Result<()> {
     ensure!(
-        args.host_config.is_empty(),
+        args.host_config_path.is_empty(),
         "AXOLOTL_CONFIG has no effect: Compose reads .env only; put the follower's settings there"
     );
 
@@ -139,9 +142,9 @@ fn stage_follower(
         .iter()
         .filter(|(name, _)| sources.catalogue.has_mark::<InputFileMark>(name))
         .map(|(_, value)| Path::new(&value.text))
-        .filter(|path| path.starts_with(&args.from))
+        .filter(|path| path.starts_with(&args.mounted_host_files_dir))
         .collect();
-    let volume = args.to.join(Role::Node.name());
+    let volume = args.role_volumes_dir.join(Role::Node.name());
     mirror_files(&volume, &files).with_context(|| volume.display().to_string())?;
 
     output::print("The settings are valid.\n")
@@ -151,14 +154,17 @@ fn stage_follower(
 /// files are rewritten to name the copies in that volume.
 fn save_plan_for_registry(mut plan: SettingsPlan, args: &StageArgs) -> anyhow::Result<()> {
     plan.map_files(|path| {
-        let copy = Path::new(path).strip_prefix(&args.from);
+        let copy = Path::new(path).strip_prefix(&args.mounted_host_files_dir);
         copy.map_or(path.to_owned(), |name| name.to_string_lossy().into_owned())
     });
     let saved = SavedSettings::new(plan.catalogue(), |role| plan.of(role).clone());
 
     // Change the owner before the rename, so that a running registry never finds a file that it
     // cannot read.
-    let file = args.to.join(Role::Registry.name()).join(PLAN_FILE);
+    let file = args
+        .role_volumes_dir
+        .join(Role::Registry.name())
+        .join(PLAN_FILE);
     let new_file = file.with_extension("new");
     write_atomic(&new_file, &saved.to_json())?;
     chown(&new_file, Some(IMAGE_USER), Some(IMAGE_USER))

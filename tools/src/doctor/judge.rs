@@ -46,7 +46,8 @@ pub struct DoctorFinding {
     /// Result of the check.
     pub verdict: CheckResult,
     /// Observation behind the result.
-    pub found: String,
+    #[serde(rename = "found")]
+    pub observation: String,
     /// Suggested action.
     pub advice: Option<String>,
 }
@@ -72,7 +73,7 @@ fn finding(
     DoctorFinding {
         check,
         verdict,
-        found: found.into(),
+        observation: found.into(),
         advice: advice.map(str::to_owned),
     }
 }
@@ -82,8 +83,8 @@ fn finding(
 pub fn judge(facts: &DoctorObservations) -> Vec<DoctorFinding> {
     let registry = facts.registry.as_ref();
     let own_status = facts.node.as_ref().map(|(node, _)| node);
-    let damaged_blocks = own_status.map_or(0, |node| node.damaged_blocks);
-    let view = own_status.and_then(|node| node.view.as_deref());
+    let damaged_blocks = own_status.map_or(0, |node| node.damaged_block_count);
+    let view = own_status.and_then(|node| node.chain_view.as_deref());
     let is_follower = view.is_some_and(|view| view.is_follower);
 
     let mut findings = vec![
@@ -145,9 +146,9 @@ pub(super) fn judge_conditions(conditions: &[HealthCondition]) -> DoctorFinding 
 
 /// Judges the registry by the node's view of it, for when `doctor` has not queried the registry.
 fn judge_registry_of_node(view: Option<&ChainView>) -> DoctorFinding {
-    match view.filter(|view| view.owner.is_some()) {
+    match view.filter(|view| view.node_owner.is_some()) {
         None => ok("registry", "none is used"),
-        Some(view) if view.registry.is_some() => ok("registry", "the node reaches it"),
+        Some(view) if view.registry_view.is_some() => ok("registry", "the node reaches it"),
         Some(_) => warn(
             "registry",
             "the node does not reach it",
@@ -194,7 +195,7 @@ fn judge_registry(registry: &RegistryFacts) -> DoctorFinding {
             "Wait for the nodes that are missing, or start them",
         );
     }
-    if !status.consensus_possible {
+    if !status.is_consensus_possible {
         let found = format!(
             "{counts}, {} (quorum {})",
             explain_missing_quorum(status),
@@ -445,7 +446,7 @@ fn judge_vote(facts: &DoctorObservations) -> DoctorFinding {
         (PortListenerKind::Gateway { .. }, Some(label)) => format!("{label}, behind the gateway,"),
         _ => "this node".to_owned(),
     };
-    if let Some(why) = own.and_then(|node| node.unfit_reason.as_ref()) {
+    if let Some(why) = own.and_then(|node| node.unfit_to_vote_reason.as_ref()) {
         let found = format!("{node} is unfit, it follows without voting: {why}");
         return fail("vote", found, UNFIT_ADVICE);
     }
@@ -458,7 +459,7 @@ fn judge_vote(facts: &DoctorObservations) -> DoctorFinding {
 
     match own {
         None => status_unknown("vote", facts),
-        Some(own) if own.voting => ok("vote", format!("{node} votes in epoch {}", own.epoch)),
+        Some(own) if own.is_voting => ok("vote", format!("{node} votes in epoch {}", own.epoch)),
         Some(own) if own.is_validator => warn(
             "vote",
             format!("{node} is a validator and does not vote yet"),

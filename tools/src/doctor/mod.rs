@@ -60,8 +60,14 @@ pub struct DoctorArgs {
     #[command(flatten)]
     rpc_token: RpcTokenArgs,
     /// libp2p port of the node.
-    #[arg(long, env = "PORT", default_value_t = 50051, value_name = "PORT")]
-    port: u16,
+    #[arg(
+        id = "port",
+        long = "port",
+        env = "PORT",
+        default_value_t = 50051,
+        value_name = "PORT"
+    )]
+    p2p_port: u16,
     /// Expected genesis template; any difference fails the check.
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", value_parser = axolotl_settings::value::optional_path())]
     genesis_template_file: Option<PathBuf>,
@@ -100,12 +106,18 @@ impl DoctorArgs {
         let ports = nodes
             .values()
             .filter(|node| node.runtime.is_some())
-            .find_map(|node| Some((node.port, port(&node.http_url)?, port(rpc_url_of(node))?)));
+            .find_map(|node| {
+                Some((
+                    node.p2p_port,
+                    port(&node.http_url)?,
+                    port(rpc_url_of(node))?,
+                ))
+            });
 
         if let Some(ports) = ports {
-            (self.port, self.http_port, self.rpc_port) = ports;
+            (self.p2p_port, self.http_port, self.rpc_port) = ports;
         } else if let Some(description) = home.and_then(ChainHome::description) {
-            self.rpc_port = description.port;
+            self.rpc_port = description.gateway_port;
         }
     }
 }
@@ -120,10 +132,10 @@ pub async fn run(mut args: DoctorArgs, sources: &SettingSources) -> anyhow::Resu
     let names_ca = |file: &PathBuf| TlsTrust::from_file(file, ca_hash_in).is_ok();
     let ca = args
         .registry
-        .ca
+        .ca_or_join_token_file
         .take()
         .filter(|file| !file.as_os_str().is_empty());
-    args.registry.ca = ca.or(args.join_token_file.take().filter(names_ca));
+    args.registry.ca_or_join_token_file = ca.or(args.join_token_file.take().filter(names_ca));
     let chain = ChainArgs {
         registry: args.registry.clone(),
         ..ChainArgs::of_settings(sources)
@@ -144,7 +156,10 @@ pub async fn run(mut args: DoctorArgs, sources: &SettingSources) -> anyhow::Resu
     let target = needs_registry
         .then(|| chain.find(sources, ChainSearchPurpose::Read))
         .transpose()?;
-    let home = match (&target, args.registry.local.home.as_deref()) {
+    let home = match (
+        &target,
+        args.registry.local_chain.local_chain_dir.as_deref(),
+    ) {
         (Some(LocatedChain::Local(local)), _) => local.data_dir().and_then(ChainHome::of_registry),
         (_, Some(path)) => ChainHome::new(Some(path)).ok().filter(ChainHome::is_marked),
         (_, None) => None,
@@ -181,7 +196,10 @@ fn rely_on_node_of_member(facts: &mut DoctorObservations, is_registry_named: boo
         return;
     };
 
-    let is_follower = node.view.as_ref().is_some_and(|view| view.is_follower);
+    let is_follower = node
+        .chain_view
+        .as_ref()
+        .is_some_and(|view| view.is_follower);
     let is_registry_foreign = match facts.registry.as_ref().map(|registry| &registry.status) {
         None => true,
         Some(Ok(_)) => is_follower && !is_registry_named,
@@ -230,7 +248,7 @@ fn render(findings: &[DoctorFinding], use_colour: bool) -> String {
             "{}  {:<8}  {}{advice}\n",
             colour.paint(label, use_colour),
             finding.check,
-            finding.found.replace('\n', " ")
+            finding.observation.replace('\n', " ")
         ));
     }
     text

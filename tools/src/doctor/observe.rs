@@ -156,7 +156,7 @@ pub async fn observe(
     let (registry, http, p2p, rpc_and_node, template_differences, republishing_warning) = tokio::join!(
         async { observe_replicas(registry_client?, args.timeout).await },
         http_listener(format!("http://{}/livez", at(args.http_port)), args.timeout),
-        tokio::time::timeout(args.timeout, TcpStream::connect(at(args.port))),
+        tokio::time::timeout(args.timeout, TcpStream::connect(at(args.p2p_port))),
         probe_rpc_port(client, at(args.rpc_port)),
         compare_with_template(args, registry_client),
         fetch_republishing_warning(args, host),
@@ -172,7 +172,7 @@ pub async fn observe(
         ports: PortFacts {
             http: (args.http_port, http?),
             rpc: (args.rpc_port, rpc),
-            p2p: (args.port, p2p),
+            p2p: (args.p2p_port, p2p),
         },
         node,
         disk: disk(args.data_dir.as_deref(), home),
@@ -419,7 +419,13 @@ async fn query_node(
     }
 
     match nodes::view(node).await {
-        Ok((status, Membership { quorum, validators })) => {
+        Ok((
+            status,
+            Membership {
+                quorum_size: quorum,
+                validators,
+            },
+        )) => {
             // The status includes the health conditions only with the parameter `true`, which early
             // releases refuse.
             let with_conditions = node.get("axolotl_status", json!([true])).await;

@@ -62,14 +62,16 @@ pub(crate) struct ChainHome {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Description {
     /// The number of validators in the genesis, or after a restart from a snapshot.
-    pub(crate) nodes: usize,
+    #[serde(rename = "nodes")]
+    pub(crate) initial_validator_count: usize,
     /// The last `--spares`, which applies unless `SPARE_NODES` is set.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) spares: Option<u8>,
+    #[serde(rename = "spares", default, skip_serializing_if = "Option::is_none")]
+    pub(crate) requested_spare_count: Option<u8>,
     /// Port of the registry.
     pub(crate) registry_port: u16,
     /// Port on which clients find the chain.
-    pub(crate) port: u16,
+    #[serde(rename = "port")]
+    pub(crate) gateway_port: u16,
     /// Whether the chain keeps running after the command that started it exits.
     pub(crate) detached: bool,
 }
@@ -188,7 +190,7 @@ impl ChainHome {
     /// Returns the number of validators that the chain was created with.
     pub(crate) fn initial_validator_count(&self) -> Option<usize> {
         self.description()
-            .map(|description| description.nodes)
+            .map(|description| description.initial_validator_count)
             .or_else(|| Some(self.genesis()?.axolotl().validators.len()))
     }
 
@@ -464,10 +466,10 @@ mod tests {
         );
         let lock = home.lock("start").unwrap().unwrap();
         let description = Description {
-            nodes: 4,
-            spares: Some(1),
+            initial_validator_count: 4,
+            requested_spare_count: Some(1),
             registry_port: 1,
-            port: 2,
+            gateway_port: 2,
             detached: true,
         };
         home.write_description(&description).unwrap();

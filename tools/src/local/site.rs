@@ -107,7 +107,7 @@ impl SiteArgs {
         }
 
         sources.config_file = Some(file);
-        sources.is_config_remembered = true;
+        sources.is_config_path_remembered = true;
         Ok(())
     }
 
@@ -118,7 +118,7 @@ impl SiteArgs {
                 .home()
                 .ok()?
                 .description()
-                .map(|saved| [saved.port, saved.registry_port]);
+                .map(|saved| [saved.gateway_port, saved.registry_port]);
         }
 
         let text = fs::read_to_string(self.directory().ok()?.join(PORTS)).ok()?;

@@ -121,7 +121,8 @@ impl ChainSearch<'_> {
         self.setting_sources
             .get(Role::Client, name)
             .filter(|value| {
-                let is_remembered = self.setting_sources.is_config_remembered && is_in_file(value);
+                let is_remembered =
+                    self.setting_sources.is_config_path_remembered && is_in_file(value);
                 !value.text.is_empty() && !is_remembered
             })
     }
@@ -137,7 +138,10 @@ impl ChainSearch<'_> {
     }
 
     fn home(&self) -> anyhow::Result<LocalChain> {
-        LocalChain::in_home(self.local_args.home.as_deref(), self.setting_sources)
+        LocalChain::in_home(
+            self.local_args.local_chain_dir.as_deref(),
+            self.setting_sources,
+        )
     }
 
     /// Returns the chain in `DATA_DIR`, unless that directory belongs to a node.
@@ -157,14 +161,14 @@ impl ChainSearch<'_> {
         let url = url.filter(is_flag);
         let has_home = self.get("AXOLOTL_HOME").as_ref().is_some_and(is_flag);
 
-        let is_named_twice = url.is_some() && (has_home || self.local_args.docker);
+        let is_named_twice = url.is_some() && (has_home || self.local_args.should_use_docker_chain);
         ensure!(
             !is_named_twice || self.purpose == ChainSearchPurpose::Backup,
             UsageError(NAMED_TWICE.to_owned())
         );
 
         Ok(match url {
-            _ if self.local_args.docker => Some(self.containers()?),
+            _ if self.local_args.should_use_docker_chain => Some(self.containers()?),
             Some(url) => Some(LocatedChain::Url { url: url.text }),
             None if has_home => Some(self.home()?.into()),
             None => None,
@@ -173,8 +177,10 @@ impl ChainSearch<'_> {
 
     /// Finds the chain among those that consist of Docker containers.
     fn containers(&self) -> anyhow::Result<LocatedChain> {
-        let network =
-            LocalChain::network_of(self.local_args.home.as_deref(), self.setting_sources)?;
+        let network = LocalChain::network_of(
+            self.local_args.local_chain_dir.as_deref(),
+            self.setting_sources,
+        )?;
         let mut chains = LocalChain::containers(network.as_deref())?;
         if self.purpose == ChainSearchPurpose::Backup && network.is_none() {
             // A scheduled backup must not switch to another chain while its own chain is down.
@@ -249,7 +255,7 @@ impl ChainSearch<'_> {
             .setting_sources
             .config_file
             .as_ref()
-            .filter(|_| !self.setting_sources.is_config_remembered)?;
+            .filter(|_| !self.setting_sources.is_config_path_remembered)?;
         self.roles_in_file()
             .any(|roles| !roles.contains(&Role::Client))
             .then_some(&file.path)
@@ -273,21 +279,21 @@ impl ChainSearch<'_> {
             .setting_sources
             .config_file
             .as_ref()
-            .filter(|_| !self.setting_sources.is_config_remembered)
+            .filter(|_| !self.setting_sources.is_config_path_remembered)
         else {
             return Ok(None);
         };
         let in_file = |name| self.get(name).filter(is_in_file);
 
         if in_file("AXOLOTL_HOME").is_some()
-            || (self.local_args.home.is_some() && self.home()?.remembers(&file.path))
+            || (self.local_args.local_chain_dir.is_some() && self.home()?.remembers(&file.path))
         {
             return Ok(Some(self.home()?.into()));
         }
 
         let mut started_with_file = running_chains(false);
         started_with_file.retain(|chain| chain.remembers(&file.path));
-        if started_with_file.len() == 1 && self.local_args.home.is_none() {
+        if started_with_file.len() == 1 && self.local_args.local_chain_dir.is_none() {
             return Ok(started_with_file.pop().map(Into::into));
         }
 
@@ -331,7 +337,7 @@ impl ChainSearch<'_> {
             return Ok(Some(target));
         }
 
-        if self.local_args.home.is_some() {
+        if self.local_args.local_chain_dir.is_some() {
             let chain = self.home()?;
             // A stopped chain does not claim the default port. For compatibility with earlier
             // releases, another user's chain or a forwarded one may answer there.
@@ -466,7 +472,7 @@ impl ChainSearch<'_> {
             || self.is_port_open(port)
             || has_standalone_node()
             || Path::new(SERVICE_DIRECTORY).exists()
-            || self.local_args.home.is_some()
+            || self.local_args.local_chain_dir.is_some()
             || self.home().is_ok_and(is_stopped_at_port)
     }
 }

@@ -51,7 +51,7 @@ pub struct ZoneArgs {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    operator: VerbArgs,
+    operation_options: VerbArgs,
 }
 
 fn seconds(text: &str) -> Result<u64, &'static str> {
@@ -70,10 +70,13 @@ pub async fn run(
 ) -> anyhow::Result<ExitCode> {
     let args = command.args();
     let started_at = Instant::now();
-    let view = &args.operator.view;
+    let view = &args.operation_options.chain_and_output;
     let target = view.chain.find(sources, ChainSearchPurpose::Operate)?;
 
-    let (registry, decision) = match command.submit(&target, args.operator.timeout).await {
+    let (registry, decision) = match command
+        .submit(&target, args.operation_options.timeout)
+        .await
+    {
         Ok(decided) => decided,
         Err(error) => {
             if view.output.json {
@@ -95,9 +98,12 @@ pub async fn run(
 
     // The time spent on submitting counts towards the timeout.
     let wait_args = VerbArgs {
-        no_wait: args.operator.no_wait || args.dry_run,
-        timeout: args.operator.timeout.saturating_sub(started_at.elapsed()),
-        ..args.operator.clone()
+        no_wait: args.operation_options.no_wait || args.dry_run,
+        timeout: args
+            .operation_options
+            .timeout
+            .saturating_sub(started_at.elapsed()),
+        ..args.operation_options.clone()
     };
     let operation = ChainOperation {
         args: &wait_args,
@@ -110,7 +116,7 @@ pub async fn run(
     };
     operation
         .finish(&[decision], |status| {
-            progress(&args.zone, status.maintenance.as_ref())
+            progress(&args.zone, status.zone_maintenance.as_ref())
         })
         .await
 }
@@ -145,7 +151,13 @@ impl MaintenanceCommand {
         let started_at = Instant::now();
         let mut last_printed_line = String::new();
         loop {
-            let error = match self.args().operator.view.chain.operator(target) {
+            let error = match self
+                .args()
+                .operation_options
+                .chain_and_output
+                .chain
+                .operator(target)
+            {
                 Ok(registry) => {
                     let sent =
                         async { registry.read_body(registry.post(path, &body).await?).await }.await;
@@ -227,7 +239,7 @@ fn progress_of_end(zone: &Zone, maintenance: Option<&MaintenanceStatus>) -> Chan
 
 fn waiting(maintenance: &MaintenanceStatus, state: &str) -> ChangeProgress {
     let zone = &maintenance.zone;
-    ChangeProgress::pending(match &maintenance.waits_for {
+    ChangeProgress::pending(match &maintenance.waiting_reason {
         Some(why) => format!("zone {zone} {state}: {why}"),
         None => format!("zone {zone} {state}"),
     })

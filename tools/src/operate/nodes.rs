@@ -48,7 +48,7 @@ pub struct Labels<A: Args> {
     #[arg(required = true)]
     labels: Vec<NodeId>,
     #[command(flatten)]
-    pub(crate) operator: A,
+    pub(crate) operation_options: A,
 }
 
 impl<A: Args> NodesCommand<A> {
@@ -87,7 +87,10 @@ impl<A: Args> NodesCommand<A> {
 
 impl NodesCommand<VerbArgs> {
     pub(crate) async fn run(&self, sources: &SettingSources) -> anyhow::Result<ExitCode> {
-        let Labels { labels, operator } = self.parts().0;
+        let Labels {
+            labels,
+            operation_options: operator,
+        } = self.parts().0;
         let operation = ChainOperation::new(operator, sources)?;
         let names = labels
             .iter()

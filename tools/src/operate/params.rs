@@ -30,7 +30,7 @@ pub struct ParamsArgs {
     #[command(subcommand)]
     command: Option<ParamsCommand<VerbArgs, ViewArgs>>,
     #[command(flatten)]
-    view: ViewArgs,
+    chain_and_output: ViewArgs,
 }
 
 /// Commands about the parameters of the chain.
@@ -102,7 +102,10 @@ pub(crate) async fn send(
 /// # Errors
 /// When a value is invalid, the registry refuses, or the change is not in force in time.
 pub async fn run(args: ParamsArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
-    let (flags, request) = match args.command.unwrap_or(ParamsCommand::Show(args.view)) {
+    let (flags, request) = match args
+        .command
+        .unwrap_or(ParamsCommand::Show(args.chain_and_output))
+    {
         ParamsCommand::Show(view) => {
             output::print(&show(&view.status(sources).await?, view.output.json)?)?;
             return Ok(ExitCode::SUCCESS);
@@ -125,7 +128,7 @@ pub async fn run(args: ParamsArgs, sources: &SettingSources) -> anyhow::Result<E
     }
     if let Some(contract) = request
         .as_ref()
-        .and_then(|request| request.new_values.account_rules?.non_zero())
+        .and_then(|request| request.new_values.account_rules_contract?.non_zero())
     {
         account_rules::confirm(&operation, contract, sources).await?;
     }
@@ -164,7 +167,8 @@ fn progress(
         .find(|proposal| proposal.epoch == epoch);
     let failed_proposal = own_proposal.filter(|proposal| {
         proposal.state == GovernanceProposalState::Withdrawn
-            || (proposal.state == GovernanceProposalState::Void && proposal.waits_for.is_some())
+            || (proposal.state == GovernanceProposalState::Void
+                && proposal.waiting_reason.is_some())
     });
     if let Some(proposal) = failed_proposal {
         return ChangeProgress::failed(format!("proposal {proposal}"));
@@ -212,7 +216,7 @@ fn progress(
                 ChangeProgress::pending(line)
             }
         }
-        _ if params.in_force.updated(&request.new_values) == params.in_force => {
+        _ if params.params_in_force.updated(&request.new_values) == params.params_in_force => {
             ChangeProgress::done(format!("in force: {}", request.new_values))
         }
         _ => ChangeProgress::failed(
@@ -236,7 +240,7 @@ fn describe_pending_record(status: &StatusResponse) -> String {
     let Some(GovernanceProposalStatus {
         state,
         approved_by,
-        waits_for,
+        waiting_reason: waits_for,
         ..
     }) = open_proposal
     else {
@@ -265,7 +269,7 @@ pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<Str
     }
 
     let mut text = String::new();
-    for (param, value) in params.in_force.entries() {
+    for (param, value) in params.params_in_force.entries() {
         writeln!(text, "{:23}{value}", param.to_string())?;
     }
     Ok(text + &describe_pending_changes(params, status.height)?)
@@ -278,7 +282,7 @@ pub(crate) fn describe_pending_changes(
 ) -> anyhow::Result<String> {
     let mut text = String::new();
     if let Some(next) = &params.scheduled_params {
-        let values = next.params.changes_from(&params.in_force);
+        let values = next.params.changes_from(&params.params_in_force);
         writeln!(
             text,
             "from height {}: {values}; the head is {head}",

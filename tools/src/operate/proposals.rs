@@ -68,7 +68,7 @@ pub(super) fn caveat(status: &StatusResponse) -> Option<&'static str> {
         .governance_proposals
         .first()
         .filter(|proposal| proposal.state.is_open())?;
-    if !status.consensus_possible {
+    if !status.is_consensus_possible {
         return Some(
             "This is only a proposal, and too few validators report to this registry: they are down, or follow another one.",
         );

@@ -25,10 +25,10 @@ pub struct RecoverArgs {
     #[arg(long, conflicts_with_all = ["accept_data_loss", "approvals"])]
     accept_lost_history: bool,
     /// File from `axolotl authority accept-loss` or `axolotl owner accept-loss`, if the chain has offline keys or owners.
-    #[arg(long, value_name = "FILE")]
-    approvals: Option<PathBuf>,
+    #[arg(id = "approvals", long = "approvals", value_name = "FILE")]
+    loss_approvals_file: Option<PathBuf>,
     #[command(flatten)]
-    operator: VerbArgs,
+    operation_options: VerbArgs,
 }
 
 /// Accepts data loss, and waits until the chain has a quorum again.
@@ -37,8 +37,8 @@ pub struct RecoverArgs {
 /// When no recovery waits for this decision, the operator does not confirm, or the registry
 /// refuses.
 pub async fn run(args: RecoverArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
-    let approvals = read_approvals(args.approvals.as_deref())?;
-    let operation = ChainOperation::new(&args.operator, sources)?;
+    let approvals = read_approvals(args.loss_approvals_file.as_deref())?;
+    let operation = ChainOperation::new(&args.operation_options, sources)?;
     let status = operation.registry.status().await?;
     if args.accept_lost_history {
         return accept_lost_history(&operation, &status).await;
@@ -65,14 +65,14 @@ pub async fn run(args: RecoverArgs, sources: &SettingSources) -> anyhow::Result<
     let request = RecoverRequest {
         epoch_in_force: epoch,
         accept_data_loss: args.accept_data_loss,
-        take_over: false,
-        approvals,
+        take_over_from_other_registry: false,
+        data_loss_approvals: approvals,
     };
     let decision = post_command(&operation.registry, "/recover", Some(json!(request))).await?;
 
     let progress = |status: &StatusResponse| match &status.recovery {
         Some(recovery) => ChangeProgress::pending(recovery.summary.message.clone()),
-        None if status.consensus_possible => ChangeProgress::done(format!(
+        None if status.is_consensus_possible => ChangeProgress::done(format!(
             "the chain has a quorum in epoch {}, at block {}",
             status.epoch, status.height
         )),

@@ -15,20 +15,21 @@ use super::{ChainOperation, ChangeProgress, VerbArgs, post_command};
 pub struct ScaleArgs<A: Args> {
     /// Number of validators, from MIN_NODES to MAX_NODES.
     #[arg(required_unless_present = "observers", conflicts_with = "observers")]
-    pub validators: Option<usize>,
+    #[arg(id = "validators", value_name = "VALIDATORS")]
+    pub target_validator_count: Option<usize>,
     /// Set the minimum number of observers instead, regardless of load, from MIN_OBSERVERS to MAX_OBSERVERS.
-    #[arg(long)]
-    pub observers: Option<usize>,
+    #[arg(id = "observers", value_name = "OBSERVERS", long = "observers")]
+    pub min_observer_count: Option<usize>,
     /// The registry.
     #[command(flatten)]
-    pub operator: A,
+    pub operation_options: A,
 }
 
 impl<A: Args> ScaleArgs<A> {
     pub(crate) async fn send(&self, registry: &RegistryClient) -> anyhow::Result<Notice> {
         let request = ScaleRequest {
-            target_nodes: self.validators,
-            target_observers: self.observers,
+            target_validator_count: self.target_validator_count,
+            min_observer_count: self.min_observer_count,
         };
         post_command(registry, "/scale", Some(json!(request))).await
     }
@@ -39,20 +40,20 @@ impl<A: Args> ScaleArgs<A> {
 /// # Errors
 /// When the registry refuses, or the result is not in force in time.
 pub async fn run(args: ScaleArgs<VerbArgs>, sources: &SettingSources) -> anyhow::Result<ExitCode> {
-    let operation = ChainOperation::new(&args.operator, sources)?;
+    let operation = ChainOperation::new(&args.operation_options, sources)?;
     let decision = args.send(&operation.registry).await?;
-    let progress = |status: &StatusResponse| match args.validators {
+    let progress = |status: &StatusResponse| match args.target_validator_count {
         Some(wanted) => validator_progress(status, wanted),
-        None => observer_progress(status, args.observers.unwrap_or_default()),
+        None => observer_progress(status, args.min_observer_count.unwrap_or_default()),
     };
     operation.finish(&[decision], progress).await
 }
 
 fn validator_progress(status: &StatusResponse, wanted: usize) -> ChangeProgress {
-    if status.target_nodes != wanted {
+    if status.target_validators != wanted {
         return ChangeProgress::failed(format!(
             "the target was changed to {} meanwhile",
-            status.target_nodes
+            status.target_validators
         ));
     }
 
@@ -61,9 +62,9 @@ fn validator_progress(status: &StatusResponse, wanted: usize) -> ChangeProgress 
         .values()
         .filter(|node| node.role == Role::Validator);
     let seats = validators.clone().count();
-    let voting = validators.filter(|node| node.voting).count();
+    let voting = validators.filter(|node| node.is_voting).count();
 
-    if seats == wanted && voting == wanted && status.consensus_possible {
+    if seats == wanted && voting == wanted && status.is_consensus_possible {
         return ChangeProgress::done(format!(
             "the validator set has size {wanted}, and its quorum is {}",
             status.quorum
@@ -84,10 +85,10 @@ fn observer_progress(status: &StatusResponse, wanted: usize) -> ChangeProgress {
         node.role == Role::Observer && node.is_managed_by_registry && node.is_healthy
     });
 
-    if observers.requested_by_operator != wanted {
+    if observers.operator_requested_count != wanted {
         ChangeProgress::failed(format!(
             "the number was changed to {} meanwhile",
-            observers.requested_by_operator
+            observers.operator_requested_count
         ))
     } else if observers.healthy_count >= wanted
         && healthy_managed.count() <= observers.desired_count

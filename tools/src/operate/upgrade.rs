@@ -43,25 +43,29 @@ pub enum UpgradeCommand<A: Args, V: Args> {
 #[derive(Args, Clone, Debug)]
 pub struct StartArgs<A: Args> {
     /// Path of a binary on the registry's machine, or name of an image.
-    #[arg(required = true)]
-    release: Option<String>,
+    #[arg(id = "release", value_name = "RELEASE", required = true)]
+    binary_path_or_image: Option<String>,
     /// Allow the chain to pause while a validator restarts; required with three validators or fewer.
-    #[arg(long)]
-    allow_stop: bool,
+    #[arg(id = "allow_stop", long = "allow-stop")]
+    allow_chain_pause: bool,
     /// Time within which an upgraded node must vote; increase it if the release migrates a lot of data.
-    #[arg(long, default_value = "60s", value_parser = options::parse_duration, value_name = "TIME")]
-    node_timeout: Duration,
+    #[arg(long = "node-timeout", default_value = "60s", value_parser = options::parse_duration, value_name = "TIME")]
+    #[arg(id = "node_timeout")]
+    upgraded_node_vote_timeout: Duration,
     #[command(flatten)]
-    pub(crate) operator: A,
+    pub(crate) operation_options: A,
 }
 
 impl<A: Args> StartArgs<A> {
     pub(crate) async fn send(&self, registry: &RegistryClient) -> anyhow::Result<Notice> {
         let request = UpgradeRequest {
-            release: self.release.clone().context("name a release")?,
+            target_program_or_image: self
+                .binary_path_or_image
+                .clone()
+                .context("name a release")?,
             max_unavailable: 1,
-            allow_chain_halt: self.allow_stop,
-            node_timeout_s: self.node_timeout.as_secs(),
+            allow_chain_halt: self.allow_chain_pause,
+            node_must_vote_within_s: self.upgraded_node_vote_timeout.as_secs(),
         };
         post_command(registry, "/upgrade", Some(json!(request))).await
     }
@@ -69,7 +73,7 @@ impl<A: Args> StartArgs<A> {
 
 /// Describes the last upgrade.
 pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<String> {
-    Ok(match &status.upgrade {
+    Ok(match &status.latest_upgrade {
         upgrade if is_json => serde_json::to_string_pretty(upgrade)? + "\n",
         Some(upgrade) => format!("{upgrade}\n"),
         None => "no upgrade so far\n".to_owned(),
@@ -100,7 +104,7 @@ pub async fn run(args: UpgradeArgs, sources: &SettingSources) -> anyhow::Result<
 }
 
 async fn start(args: &StartArgs<VerbArgs>, sources: &SettingSources) -> anyhow::Result<ExitCode> {
-    let operation = ChainOperation::new(&args.operator, sources)?;
+    let operation = ChainOperation::new(&args.operation_options, sources)?;
     let mut args = args.clone();
 
     let status = operation.registry.status().await?;
@@ -108,7 +112,8 @@ async fn start(args: &StartArgs<VerbArgs>, sources: &SettingSources) -> anyhow::
         .nodes
         .values()
         .any(|node| matches!(node.runtime, Some(RuntimeInfo::Process { .. })));
-    if let (LocatedChain::Local(_), Some(release)) = (&operation.chain, &mut args.release)
+    if let (LocatedChain::Local(_), Some(release)) =
+        (&operation.chain, &mut args.binary_path_or_image)
         && runs_processes
     {
         // The release is the path of a binary. Make it absolute, because the registry has another
@@ -127,7 +132,7 @@ async fn start(args: &StartArgs<VerbArgs>, sources: &SettingSources) -> anyhow::
 }
 
 fn progress(status: &StatusResponse, goal: UpgradePhase) -> ChangeProgress {
-    let Some(upgrade) = &status.upgrade else {
+    let Some(upgrade) = &status.latest_upgrade else {
         return ChangeProgress::failed("the registry knows no upgrade".to_owned());
     };
     match upgrade.phase {

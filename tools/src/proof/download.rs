@@ -52,7 +52,7 @@ pub(crate) async fn save(
             )
         })?;
     ensure!(
-        receipt.transaction == hash,
+        receipt.transaction_hash == hash,
         "{} sent the proof of another transaction; ask another node with --rpc",
         node.redacted_url()
     );
@@ -67,7 +67,7 @@ async fn fetch(
     trusted: Option<TrustedBlock>,
 ) -> anyhow::Result<ReceiptProof> {
     let first_query = ProofQuery {
-        trusted_block: trusted.map(|block| block.height),
+        trusted_block_height: trusted.map(|block| block.height),
         ..ProofQuery::default()
     };
     let mut proof = fetch_page(node, hash, first_query).await?;

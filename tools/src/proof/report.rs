@@ -23,7 +23,7 @@ pub(super) fn render(receipt: &VerifiedReceipt, trusted: Option<TrustedBlock>) -
             "Verified",
             format!("the transaction is final, and {outcome}"),
         ),
-        ("Transaction", receipt.transaction.to_string()),
+        ("Transaction", receipt.transaction_hash.to_string()),
         ("From", receipt.from.to_string()),
         (
             "To",

@@ -14,39 +14,46 @@ use clap::Args;
 #[derive(Debug, Args)]
 pub struct AdoptArgs {
     /// Genesis document of the chain; every node keeps it as genesis.json.
-    #[arg(long)]
-    pub genesis: PathBuf,
+    #[arg(id = "genesis", value_name = "GENESIS", long = "genesis")]
+    pub genesis_file: PathBuf,
     /// Backup of the authority key, or a new key appointed by the owners or offline keys.
-    #[arg(long, required_unless_present = "authority_command")]
-    pub authority_key: Option<PathBuf>,
+    #[arg(long = "authority-key", required_unless_present = "authority_command")]
+    #[arg(id = "authority_key", value_name = "AUTHORITY_KEY")]
+    pub authority_key_input_file: Option<PathBuf>,
     /// Appointment of a new authority key, from `axolotl owner appoint` or `axolotl authority appoint`.
-    #[arg(long)]
-    pub appointment: Option<PathBuf>,
+    #[arg(id = "appointment", value_name = "APPOINTMENT", long = "appointment")]
+    pub authority_appointment_file: Option<PathBuf>,
     /// Restart record from `axolotl snapshot restart`, if the chain was restarted from a snapshot.
-    #[arg(long)]
-    pub restart: Option<PathBuf>,
+    #[arg(id = "restart", value_name = "RESTART", long = "restart")]
+    pub restart_record_file: Option<PathBuf>,
     /// Epoch records from `axolotl snapshot verify --records`. Without them, the registry learns each epoch from those
     /// of its validators that are still running.
-    #[arg(long, conflicts_with = "restart")]
-    pub records: Option<PathBuf>,
+    #[arg(
+        id = "records",
+        value_name = "RECORDS",
+        long = "records",
+        conflicts_with = "restart"
+    )]
+    pub epoch_records_file: Option<PathBuf>,
     /// Registry data directory: empty, or created with this authority key and not used for another chain.
     #[arg(long, env = "DATA_DIR", default_value = "registry-data")]
     pub data_dir: PathBuf,
     /// Where `serve` will look for the authority key [default: <DATA_DIR>/authority_key].
-    #[arg(long, env = "AUTHORITY_KEY_FILE")]
-    pub authority_key_file: Option<PathBuf>,
+    #[arg(long = "authority-key-file", env = "AUTHORITY_KEY_FILE")]
+    #[arg(id = "authority_key_file", value_name = "AUTHORITY_KEY_FILE")]
+    pub authority_key_destination_file: Option<PathBuf>,
     /// File whose first line is the password of the authority key, if it is encrypted.
     #[arg(long, env = "KEY_PASSWORD_FILE")]
     pub key_password_file: Option<PathBuf>,
     /// The authority key behind a program.
     #[command(flatten)]
-    pub signing: SigningArgs,
+    pub authority_signing_program: SigningArgs,
 }
 
 impl AdoptArgs {
     /// Returns the file of the authority key.
     pub fn key_path(&self) -> PathBuf {
-        self.authority_key_file
+        self.authority_key_destination_file
             .clone()
             .unwrap_or_else(|| self.data_dir.join("authority_key"))
     }
@@ -57,19 +64,22 @@ pub(super) fn run(args: &AdoptArgs) -> anyhow::Result<String> {
     let password = password::read_key_password(args.key_password_file.as_deref())?;
     let data_dir = &args.data_dir;
     let credentials = AuthorityProofFiles {
-        appointment_file: args.appointment.as_deref(),
-        epoch_records_file: args.records.as_deref(),
-        restart_record_file: args.restart.as_deref(),
+        appointment_file: args.authority_appointment_file.as_deref(),
+        epoch_records_file: args.epoch_records_file.as_deref(),
+        restart_record_file: args.restart_record_file.as_deref(),
     };
 
-    let document = match (args.signing.command(), &args.authority_key) {
+    let document = match (
+        args.authority_signing_program.command(),
+        &args.authority_key_input_file,
+    ) {
         (Some(command), _) => {
-            adopt_with_external_signer(data_dir, &args.genesis, command.public(), credentials)?
+            adopt_with_external_signer(data_dir, &args.genesis_file, command.public(), credentials)?
         }
         (None, Some(key)) => adopt(
             data_dir,
             &args.key_path(),
-            &args.genesis,
+            &args.genesis_file,
             key,
             credentials,
             password.as_ref().map(|password| password.as_str()),
@@ -77,7 +87,7 @@ pub(super) fn run(args: &AdoptArgs) -> anyhow::Result<String> {
         (None, None) => bail!("specify the authority key with --authority-key"),
     };
 
-    if let Some(restart) = &args.restart {
+    if let Some(restart) = &args.restart_record_file {
         adopt_restart(&args.data_dir, &document, restart)?;
     }
     adopt_records(data_dir, credentials.records(&document)?)?;

@@ -47,7 +47,7 @@ pub struct JsonArgs {
     #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
-    operator: OperatorArgs,
+    registry_access: OperatorArgs,
 }
 
 /// Runs a command, and returns the text to print.
@@ -57,19 +57,19 @@ pub(super) async fn run(alias: Alias, sources: &SettingSources) -> anyhow::Resul
     };
 
     let decision = match alias {
-        Alias::Scale(args) => args.send(&args.operator.connect(sources)?).await,
+        Alias::Scale(args) => args.send(&args.operation_options.connect(sources)?).await,
         Alias::Nodes(command) => {
-            let registry = command.parts().0.operator.connect(sources)?;
+            let registry = command.parts().0.operation_options.connect(sources)?;
             let decisions = command.send(&registry).await?;
             return Ok(messages(&decisions));
         }
         Alias::Params(command) => return run_params(command, sources).await,
         Alias::Upgrade(UpgradeCommand::Status(args)) => {
-            let status = args.operator.connect(sources)?.status().await?;
+            let status = args.registry_access.connect(sources)?.status().await?;
             return upgrade::show(&status, args.output.json);
         }
         Alias::Upgrade(UpgradeCommand::Start(args)) => {
-            args.send(&args.operator.connect(sources)?).await
+            args.send(&args.operation_options.connect(sources)?).await
         }
         Alias::Upgrade(UpgradeCommand::Pause(operator)) => post(operator, "/upgrade/pause").await,
         Alias::Upgrade(UpgradeCommand::Resume(operator)) => post(operator, "/upgrade/resume").await,
@@ -86,7 +86,7 @@ async fn run_params(
 ) -> anyhow::Result<String> {
     let (args, request) = match command {
         ParamsCommand::Show(args) => {
-            let status = args.operator.connect(sources)?.status().await?;
+            let status = args.registry_access.connect(sources)?.status().await?;
             return params::show(&status, args.output.json);
         }
         ParamsCommand::Set {
@@ -97,7 +97,7 @@ async fn run_params(
         ParamsCommand::Cancel(args) => (args, None),
     };
 
-    let registry = args.operator.connect(sources)?;
+    let registry = args.registry_access.connect(sources)?;
     let (decision, epoch) = params::send(&registry, request.as_ref()).await?;
     let outcome_unknown = || {
         format!(

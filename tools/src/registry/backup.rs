@@ -44,13 +44,14 @@ const LIVENESS_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Args)]
 pub struct BackUpArgs {
     /// Backup file. `restore` also takes the directory or s3:// URL of an archive, with BACKUP_CREDENTIALS_FILE if that needs any.
-    pub file: PathBuf,
+    #[arg(id = "file", value_name = "FILE")]
+    pub backup_location: PathBuf,
     /// File whose first line is the password of the backup.
     #[arg(long, value_name = "FILE")]
     pub password_file: PathBuf,
     /// The registry.
     #[command(flatten)]
-    pub operator: OperatorArgs,
+    pub registry_access: OperatorArgs,
 }
 
 /// Reads a copy of a registry's store by restoring the copy into `directory`, which must be new.
@@ -70,8 +71,8 @@ pub(crate) fn read_password(args: &BackUpArgs) -> anyhow::Result<Password> {
 /// When there is no registry, its store or key cannot be read, or the file cannot be written.
 pub async fn back_up(args: &BackUpArgs, sources: &SettingSources) -> anyhow::Result<String> {
     let password = read_password(args)?;
-    let secrets = args.operator.secrets(sources)?;
-    let data_dir = &secrets.token.data_dir;
+    let secrets = args.registry_access.secrets(sources)?;
+    let data_dir = &secrets.admin_token.data_dir;
     let directory = store::directory(data_dir);
     let is_replica = witness::path(data_dir).exists();
     ensure!(
@@ -85,7 +86,12 @@ pub async fn back_up(args: &BackUpArgs, sources: &SettingSources) -> anyhow::Res
     let store = match (!is_replica).then(|| Store::inspect(&directory, Store::copy)) {
         Some(Ok(copy)) => copy,
         Some(Err(error)) if !error.is_in_use() => return Err(error.into()),
-        _ => args.operator.connect(sources)?.read("/backup").await?,
+        _ => {
+            args.registry_access
+                .connect(sources)?
+                .read("/backup")
+                .await?
+        }
     };
 
     let authority = secrets.authority()?;
@@ -111,11 +117,11 @@ pub async fn back_up(args: &BackUpArgs, sources: &SettingSources) -> anyhow::Res
 
     let bytes = encrypted(&password, key, appointment, store, None);
     // Use an absolute path, because a bare file name has no parent directory to sync.
-    let file = std::path::absolute(&args.file)?;
+    let file = std::path::absolute(&args.backup_location)?;
     replace(&file, 0o600, &bytes)?;
     Ok(format!(
         "{}: {} bytes, encrypted. Keep it on another machine, and its password elsewhere.\n",
-        args.file.display(),
+        args.backup_location.display(),
         bytes.len()
     ))
 }
@@ -152,13 +158,13 @@ pub async fn restore(
     args: &BackUpArgs,
     archive: Option<ArchivedRegistry>,
 ) -> anyhow::Result<String> {
-    let name = || args.file.display().to_string();
+    let name = || args.backup_location.display().to_string();
     let decrypted = match &archive {
         Some(archive) => {
             registry_backup::decrypt(&archive.archive_password, &archive.encrypted_backup)
         }
         None => {
-            let bytes = fs::read(&args.file).with_context(name)?;
+            let bytes = fs::read(&args.backup_location).with_context(name)?;
             registry_backup::decrypt(&read_password(args)?, &bytes)
         }
     };
@@ -170,14 +176,15 @@ pub async fn restore(
         .map(KeyPair::public)
         .or(contents.store.authority)
         .with_context(|| format!("{}: it names no authority", name()))?;
-    ensure_not_running(&args.operator.at, &public_key).await?;
+    ensure_not_running(&args.registry_access.registry_address, &public_key).await?;
 
-    let data_dir = &args.operator.secrets.token.data_dir;
+    let data_dir = &args.registry_access.secrets.admin_token.data_dir;
     let owner = create_private_dir(data_dir)?;
     set_aside_unused(data_dir, public_key)?;
 
-    let key_file = args.operator.secrets.key_path();
-    let password = password::read_key_password(args.operator.secrets.key_password_file.as_deref())?;
+    let key_file = args.registry_access.secrets.key_path();
+    let password =
+        password::read_key_password(args.registry_access.secrets.key_password_file.as_deref())?;
     let password = password.as_ref().map(|password| password.as_str());
     if let Some(archive) = &archive {
         let genesis = tempfile::NamedTempFile::new_in(data_dir)?;
@@ -198,7 +205,7 @@ pub async fn restore(
         transfer_ownership(restored_path, &owner);
     }
 
-    let age = Duration::from_secs(wall_ms().saturating_sub(contents.made_ms) / 1_000);
+    let age = Duration::from_secs(wall_ms().saturating_sub(contents.taken_at_unix_ms) / 1_000);
     Ok(format!(
         "{} now contains the registry as it was {} ago. Start it with `axolotl up` or `axolotl registry serve`. Nodes \
          refuse it until it takes over. Only if the old registry is permanently lost, run `axolotl \
@@ -234,7 +241,7 @@ pub(crate) fn install(
         // An existing key file is not overwritten, so check that it holds the same key.
         load_or_make_key(key_file, password, Some(authority.public()))?;
     }
-    if let Some(appointment) = &contents.appointment {
+    if let Some(appointment) = &contents.authority_appointment {
         let text = serde_json::to_vec_pretty(appointment)?;
         write_if_absent(&appointment_path(data_dir), 0o644, &text)?;
     }

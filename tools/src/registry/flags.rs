@@ -81,10 +81,10 @@ pub struct OperatorArgs {
     local: LocalArgs,
     /// Address and port.
     #[command(flatten)]
-    pub at: HealthArgs,
+    pub registry_address: HealthArgs,
     /// A registry on another machine, or its replicas.
     #[command(flatten)]
-    pub remote: RemoteArgs,
+    pub remote_registry: RemoteArgs,
     /// Its data directory and its secrets.
     #[command(flatten)]
     pub secrets: SecretArgs,
@@ -95,7 +95,7 @@ pub struct OperatorArgs {
 pub struct SecretArgs {
     /// The admin token.
     #[command(flatten)]
-    pub token: TokenArgs,
+    pub admin_token: TokenArgs,
     /// File with the authority key [default: <DATA_DIR>/authority_key].
     #[arg(long, env = "AUTHORITY_KEY_FILE")]
     pub authority_key_file: Option<PathBuf>,
@@ -104,7 +104,7 @@ pub struct SecretArgs {
     pub key_password_file: Option<PathBuf>,
     /// The authority key behind a program.
     #[command(flatten)]
-    pub signing: SigningArgs,
+    pub authority_signing_program: SigningArgs,
 }
 
 /// The URLs of a registry. The variables are arguments of their own, since they rank below the control socket and the flag
@@ -116,35 +116,42 @@ pub struct RemoteArgs {
     #[arg(long, alias = "registry-url", value_name = "URL")]
     pub registry: Option<RegistryUrls>,
     /// The variable of the command line tools.
-    #[arg(long, env = "AXOLOTL_REGISTRY", hide = true)]
-    pub registry_of_tools: Option<String>,
+    #[arg(long = "registry-of-tools", env = "AXOLOTL_REGISTRY", hide = true)]
+    #[arg(id = "registry_of_tools", value_name = "REGISTRY_OF_TOOLS")]
+    pub urls_from_cli_env: Option<String>,
     /// The variable of nodes.
-    #[arg(long, env = "REGISTRY_URL", hide = true)]
-    pub registry_of_nodes: Option<String>,
+    #[arg(long = "registry-of-nodes", env = "REGISTRY_URL", hide = true)]
+    #[arg(id = "registry_of_nodes", value_name = "REGISTRY_OF_NODES")]
+    pub urls_from_node_env: Option<String>,
     /// For HTTPS: file with the registry's CA, or with a join token, which pins it [default: <DATA_DIR>/ca.pem if it exists,
     /// or else the system's CAs].
-    #[arg(long, env = "CA_FILE", value_name = "FILE")]
-    pub ca: Option<PathBuf>,
+    #[arg(id = "ca", long = "ca", env = "CA_FILE", value_name = "FILE")]
+    pub ca_or_join_token_file: Option<PathBuf>,
 }
 
 impl OperatorArgs {
     /// Converts these flags to the form in which the top-level commands locate a chain.
     fn chain(&self) -> ChainArgs {
-        let own_ca = Some(self.secrets.token.data_dir.join("ca.pem")).filter(|file| file.is_file());
+        let own_ca =
+            Some(self.secrets.admin_token.data_dir.join("ca.pem")).filter(|file| file.is_file());
         ChainArgs {
             registry: RegistryArgs {
-                local: self.local.clone(),
-                ca: self.remote.ca.clone().or(own_ca),
+                local_chain: self.local.clone(),
+                ca_or_join_token_file: self
+                    .remote_registry
+                    .ca_or_join_token_file
+                    .clone()
+                    .or(own_ca),
                 ..RegistryArgs::default()
             },
             data_dir: None,
-            admin_token_file: Some(self.secrets.token.path()),
+            admin_token_file: Some(self.secrets.admin_token.path()),
         }
     }
 
     /// Returns whether `--home` or `--docker` was given.
     pub(super) fn names_local_chain(&self, sources: &SettingSources) -> bool {
-        self.local.docker || is_flag(sources, "AXOLOTL_HOME")
+        self.local.should_use_docker_chain || is_flag(sources, "AXOLOTL_HOME")
     }
 
     /// Finds the chain. Its registry is the first of these that applies:
@@ -156,8 +163,8 @@ impl OperatorArgs {
     /// 4. The URL in `AXOLOTL_REGISTRY` or `REGISTRY_URL`, if the address is the default.
     /// 5. The address in `--addr` and `--port`.
     pub(super) fn find(&self, sources: &SettingSources) -> anyhow::Result<LocatedChain> {
-        let remote = &self.remote;
-        let token = &self.secrets.token;
+        let remote = &self.remote_registry;
+        let token = &self.secrets.admin_token;
         let flags_name_registry = remote.registry.is_some()
             || ["DATA_DIR", "PORT", "HEALTH_ADDR"]
                 .iter()
@@ -171,7 +178,7 @@ impl OperatorArgs {
             return Ok(LocatedChain::Url { url: urls.reveal() });
         }
 
-        let address = SocketAddr::new(self.at.addr, self.at.port);
+        let address = SocketAddr::new(self.registry_address.addr, self.registry_address.port);
         let is_default_address = address == DEFAULT_ADDRESS;
         let should_use_configured_port = sources
             .get(Role::Client, "REGISTRY_PORT")
@@ -190,9 +197,9 @@ impl OperatorArgs {
         }
 
         let url_from_env = remote
-            .registry_of_tools
+            .urls_from_cli_env
             .as_ref()
-            .or(remote.registry_of_nodes.as_ref());
+            .or(remote.urls_from_node_env.as_ref());
         Ok(LocatedChain::Url {
             url: url_from_env
                 .filter(|_| is_default_address)
@@ -204,7 +211,7 @@ impl OperatorArgs {
     /// Returns a client with an operator's rights.
     pub(super) fn connect(&self, sources: &SettingSources) -> anyhow::Result<RegistryClient> {
         let target = self.find(sources)?;
-        let token_file = self.secrets.token.path();
+        let token_file = self.secrets.admin_token.path();
         anyhow::ensure!(
             matches!(target, LocatedChain::Local(_)) || token_file.try_exists().unwrap_or(true),
             "{}: there is no admin token for {target}; specify it with --admin-token-file, or name a chain on this machine with \
@@ -226,7 +233,7 @@ impl OperatorArgs {
             "this command needs the registry's files; run it in the container: docker exec registry axolotl registry …"
         );
 
-        secrets.token.follow(&target);
+        secrets.admin_token.follow(&target);
         Ok(secrets)
     }
 }
@@ -236,7 +243,7 @@ impl SecretArgs {
     pub fn key_path(&self) -> PathBuf {
         self.authority_key_file
             .clone()
-            .unwrap_or_else(|| self.token.data_dir.join("authority_key"))
+            .unwrap_or_else(|| self.admin_token.data_dir.join("authority_key"))
     }
 
     /// Returns the external signing command if one is configured, or else reads the authority key.
@@ -244,7 +251,7 @@ impl SecretArgs {
     /// # Errors
     /// When the key file is missing or cannot be read.
     pub fn authority(&self) -> anyhow::Result<AuthorityKeyLocation> {
-        if let Some(command) = self.signing.command() {
+        if let Some(command) = self.authority_signing_program.command() {
             return Ok(AuthorityKeyLocation::Outside(command));
         }
 

@@ -22,19 +22,20 @@ pub struct ForksArgs {
     pub fork: Option<Fork>,
     /// Activation height: the first block under the fork's rules.
     #[arg(long = "at", value_name = "HEIGHT", requires = "fork", value_parser = user_file::value::number)]
-    pub height: Option<u64>,
+    #[arg(id = "height")]
+    pub activation_height: Option<u64>,
     /// Cancel the activation, whether it is scheduled or still proposed.
     #[arg(long, conflicts_with = "fork")]
     pub cancel: bool,
     /// The registry.
     #[command(flatten)]
-    pub operator: OperatorArgs,
+    pub registry_access: OperatorArgs,
 }
 
 /// Runs the command, and returns the text to print.
 pub(super) async fn run(args: &ForksArgs, sources: &SettingSources) -> anyhow::Result<String> {
-    let registry = args.operator.connect(sources)?;
-    let (method, body) = match (args.fork, args.height.map(Height)) {
+    let registry = args.registry_access.connect(sources)?;
+    let (method, body) = match (args.fork, args.activation_height.map(Height)) {
         (Some(fork), Some(height)) => (Method::POST, Some(json!(ForkActivation { fork, height }))),
         _ if args.cancel => (Method::DELETE, None),
         _ => return describe_forks(&registry).await,
@@ -49,7 +50,7 @@ async fn describe_forks(registry: &RegistryClient) -> anyhow::Result<String> {
     let status = registry.status().await?;
     let forks = status.forks.context("the genesis is not formed yet")?;
 
-    let mut text = format!("the chain follows {}\n", forks.in_force);
+    let mut text = format!("the chain follows {}\n", forks.fork_before_next_activation);
     if let Some(next) = forks.next_activation {
         writeln!(text, "next: {next}; the head is {}", status.height)?;
     }

@@ -134,7 +134,7 @@ pub(super) async fn run(
     let (mut text, status) = proposals::report(&registry, &decision).await?;
 
     // The status gives only the size of the quorum, so infer the rule from that size.
-    let validator_count = status.target_nodes;
+    let validator_count = status.target_validators;
     let rules = [QuorumRule::Byzantine, QuorumRule::Majority];
     if let OwnerChange::SetFaultModel { model } = change
         && let Some(rule) = rules

@@ -108,7 +108,7 @@ pub(crate) async fn run(command: &StoreCommand) -> anyhow::Result<String> {
 
 /// Creates the store of a new chain in etcd. Does nothing if this registry's store exists.
 async fn init(etcd: &Etcd, args: &SecretArgs) -> anyhow::Result<String> {
-    let data_dir = &args.token.data_dir;
+    let data_dir = &args.admin_token.data_dir;
     let existing_store = Store::shared(SharedTables::load(etcd).await?);
     match existing_store.check_usable() {
         Err(StoreError::Missing { .. }) => {}
@@ -145,18 +145,18 @@ async fn init(etcd: &Etcd, args: &SecretArgs) -> anyhow::Result<String> {
         "Created the store {etcd} for authority {authority}.\nGive every replica a copy of {} and {}, and start each with \
          `axolotl registry serve`.\n",
         args.key_path().display(),
-        args.token.path().display()
+        args.admin_token.path().display()
     ))
 }
 
 /// Creates the authority key and the admin token if they are missing. Returns the public key.
 fn create_missing_secrets(args: &SecretArgs) -> anyhow::Result<PublicKey> {
-    if !args.token.path().exists() {
-        create_data_dir(&args.token.data_dir)?;
+    if !args.admin_token.path().exists() {
+        create_data_dir(&args.admin_token.data_dir)?;
     }
-    read_or_make_bearer_token(&args.token.path(), TokenFormat::Admin)?;
+    read_or_make_bearer_token(&args.admin_token.path(), TokenFormat::Admin)?;
 
-    if let Some(command) = args.signing.command() {
+    if let Some(command) = args.authority_signing_program.command() {
         return Ok(command.public());
     }
     let password = password::read_key_password(args.key_password_file.as_deref())?;
@@ -170,7 +170,7 @@ async fn move_store(
     args: &SecretArgs,
     to: RegistryStoreLocation,
 ) -> anyhow::Result<String> {
-    let data_dir = &args.token.data_dir;
+    let data_dir = &args.admin_token.data_dir;
     let directory = store::directory(data_dir);
 
     match to {
@@ -181,7 +181,7 @@ async fn move_store(
                 data_dir.display()
             );
             // A restored or adopted registry has no admin token yet, and replicas never create one.
-            read_or_make_bearer_token(&args.token.path(), TokenFormat::Admin)?;
+            read_or_make_bearer_token(&args.admin_token.path(), TokenFormat::Admin)?;
         }
         RegistryStoreLocation::Local => {
             // Without the store's authority key, no registry could start in this data directory.

@@ -105,7 +105,7 @@ pub(super) async fn run(
             let file = if registry.is_on_socket() {
                 operator
                     .secrets(sources)?
-                    .token
+                    .admin_token
                     .data_dir
                     .join("join_token")
                     .display()
@@ -133,8 +133,8 @@ fn table(tokens: &TokensResponse) -> anyhow::Result<String> {
     for token in &tokens.validator_tokens {
         let usage = match (&token.used_by, &token.bound_node_key) {
             (Some(node), _) => format!("used by {node}"),
-            (None, Some(key)) => format!("one validator, key {key}, until {}", token.expires),
-            (None, None) => format!("one validator, until {}", token.expires),
+            (None, Some(key)) => format!("one validator, key {key}, until {}", token.expires_at),
+            (None, None) => format!("one validator, until {}", token.expires_at),
         };
         writeln!(text, "{}  {usage}", token.id)?;
     }

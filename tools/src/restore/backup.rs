@@ -103,7 +103,7 @@ pub(super) fn snapshot_holdings(
 
     let oldest = Height(history.height().0.saturating_sub(older_blocks));
     Ok(HeldBlocks {
-        oldest_block: oldest.max(spec.origin().first_block()),
+        oldest_block_height: oldest.max(spec.origin().first_block()),
         chain_end: history.position(),
     })
 }
@@ -137,16 +137,16 @@ impl Backup {
                 .map(PathBuf::from)
         };
         let flag_or_setting = |flag: &Option<PathBuf>, name| flag.clone().or_else(|| setting(name));
-        let flags = &args.access;
+        let flags = &args.backup_credentials;
         let access = AccessArgs {
             password_file: flag_or_setting(&flags.password_file, "BACKUP_PASSWORD_FILE"),
             credentials_file: flag_or_setting(&flags.credentials_file, "BACKUP_CREDENTIALS_FILE"),
         };
-        let Some(source) = flag_or_setting(&args.source, "BACKUP_URL") else {
+        let Some(source) = flag_or_setting(&args.backup_or_snapshot_location, "BACKUP_URL") else {
             return Ok(None);
         };
 
-        if let Some(genesis) = &args.genesis {
+        if let Some(genesis) = &args.genesis_file {
             ensure!(
                 source.is_file(),
                 UsageError(format!(
@@ -158,7 +158,10 @@ impl Backup {
         }
 
         ensure!(
-            !args.source.as_deref().is_some_and(Path::is_file),
+            !args
+                .backup_or_snapshot_location
+                .as_deref()
+                .is_some_and(Path::is_file),
             UsageError(format!(
                 "{} is a file; name the directory of a backup, or add --genesis if it is a snapshot",
                 source.display()
@@ -166,7 +169,7 @@ impl Backup {
         );
 
         let opened = Self::open(&source, &access, site_settings.is_some(), sources, work);
-        if args.source.is_some() {
+        if args.backup_or_snapshot_location.is_some() {
             return opened.map(Some);
         }
 
@@ -278,7 +281,7 @@ impl Backup {
         // this other archive, the chain's settings take precedence over them.
         let setting_or_flag =
             |name, flag: &Option<PathBuf>| setting(name).map(PathBuf::from).or(flag.clone());
-        let flags = &args.access;
+        let flags = &args.backup_credentials;
         let password_file = setting_or_flag("BACKUP_PASSWORD_FILE", &flags.password_file)?;
         let access = AccessArgs {
             password_file: Some(password_file),
@@ -324,7 +327,7 @@ impl Backup {
         let manifests = all_backups_in(directory).into_iter().rev();
         manifests
             .filter(|manifest| manifest.genesis_hash == self.spec.chain.genesis_hash)
-            .map(|manifest| directory.join(manifest.name).join(CHAIN))
+            .map(|manifest| directory.join(manifest.directory_name).join(CHAIN))
             .filter(|snapshot| snapshot != own_snapshot)
             .collect()
     }
@@ -355,7 +358,7 @@ impl Backup {
     /// Returns the backup's timelines, the latest last.
     pub(super) fn branches(&self) -> Vec<ArchivedTimeline> {
         match &self.blocks {
-            BackupBlocks::Archive(listed) => listed.branches.clone(),
+            BackupBlocks::Archive(listed) => listed.timelines.clone(),
             BackupBlocks::Single { holdings, .. } => {
                 let position: &ChainEndSummary = &holdings.chain_end;
                 vec![ArchivedTimeline {
@@ -384,7 +387,7 @@ impl Backup {
     pub(super) fn highest_epoch(&self) -> Epoch {
         match &self.blocks {
             BackupBlocks::Archive(listed) => listed.highest_epoch(),
-            BackupBlocks::Single { holdings, .. } => holdings.chain_end.epoch,
+            BackupBlocks::Single { holdings, .. } => holdings.chain_end.next_block_epoch,
         }
     }
 
@@ -432,7 +435,7 @@ impl Backup {
                 timelines,
             )),
             BackupBlocks::Single { snapshot, holdings } => {
-                let held = BlockRanges::of(holdings.oldest_block, holdings.chain_end.height);
+                let held = BlockRanges::of(holdings.oldest_block_height, holdings.chain_end.height);
                 let shared = shared_blocks(timelines, &holdings.chain_end.timelines, &held);
                 Box::new(SnapshotBlockReader::new(
                     file_stream(snapshot.clone(), spec),
@@ -487,7 +490,7 @@ impl Backup {
             return Ok(());
         };
         let ends = listed
-            .branches
+            .timelines
             .iter()
             .map(|branch| (branch.id, branch.highest_listed_height));
         let growing = growing_timelines(

@@ -142,7 +142,7 @@ impl MountedVolumeClaims {
         if let Some(key_file) = path_setting(KEY_SETTING) {
             // The key file need not exist if `AUTHORITY_COMMAND` signs instead.
             if key_file.exists() || path_setting("AUTHORITY_COMMAND").is_none() {
-                args.authority_key.get_or_insert(key_file);
+                args.authority_key_file.get_or_insert(key_file);
             }
 
             // Creating the registry's store writes the key to `AUTHORITY_KEY_FILE`. A mounted

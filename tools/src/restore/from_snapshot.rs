@@ -45,14 +45,14 @@ pub async fn run(
     let unsupported = "--from-snapshot starts processes only, not containers; use `axolotl restore BACKUP --docker` (see docs/disasters.md)";
     ensure!(!up.site.docker, UsageError(unsupported.to_owned()));
 
-    let flags = up.restart.clone();
+    let flags = up.snapshot_restart.clone();
     let startup = StartupOptions::from_up_args(up, &mut settings, environment.clone())?;
     let path = flags.from_snapshot.unwrap_or_default();
     let (source, genesis) = match &startup.genesis_path {
         _ if path.is_dir() => {
             let backup = SingleBackupDir::at(&path);
             backup.check_finished()?;
-            match flags.authority_key {
+            match flags.authority_key_file {
                 // The authority key is all that the restart needs from the registry's encrypted
                 // backup. Reading only the snapshot saves the operator from giving the password.
                 Some(_) => (backup.file(CHAIN), Some(backup.file(GENESIS))),
@@ -68,19 +68,19 @@ pub async fn run(
     };
 
     let args = RestoreArgs {
-        source: Some(source),
-        genesis,
-        access: AccessArgs {
-            password_file: flags.password_file,
+        backup_or_snapshot_location: Some(source),
+        genesis_file: genesis,
+        backup_credentials: AccessArgs {
+            password_file: flags.backup_password_file,
             credentials_file: None,
         },
         site: startup.site.clone(),
-        nodes: startup.validator_count,
-        epoch: flags.epoch,
+        validator_count: startup.validator_count,
+        new_epoch: flags.new_epoch,
         accept_data_loss: flags.accept_data_loss,
-        old_node: flags.old_node,
-        appointment: flags.appointment,
-        authority_key: flags.authority_key,
+        old_node_rpc_urls: flags.old_node_rpc_urls,
+        authority_appointment_file: flags.authority_appointment_file,
+        authority_key_file: flags.authority_key_file,
         ..RestoreArgs::default()
     };
     let target = RestoreTarget::EmptyHome(startup.clone().into());
@@ -93,7 +93,7 @@ pub async fn run(
     if let Some(report) = report {
         output::note(&report.restart_summary());
         output::note(NOT_RESTORED);
-        if args.genesis.is_some() {
+        if args.genesis_file.is_some() {
             output::note(NOT_RESTORED_WITHOUT_REGISTRY);
         }
     }

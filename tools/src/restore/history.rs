@@ -387,7 +387,7 @@ impl DeferredHistoryDelivery {
         let reader = HistoryReader::new(registry, None);
         let promised = self.deferred_history.blocks_to_deliver_later;
 
-        let missing = reader.query_missing_blocks().await?.missing_blocks;
+        let missing = reader.query_missing_blocks().await?.blocks_no_node_holds;
         let to_serve = missing.intersection(&self.sources.holds());
         let still_missing = if to_serve.is_empty() {
             missing

@@ -159,7 +159,7 @@ impl NewSite<'_> {
         let staging = self.staging;
 
         let has_same_base = record
-            .handover
+            .lost_epoch_handover
             .as_ref()
             .is_some_and(|handover| handover.base_block_hash == self.last_block_hash);
         let has_same_size = self

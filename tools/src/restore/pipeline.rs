@@ -156,7 +156,8 @@ impl PlannedRestore<'_> {
     fn restores_registry(&self) -> bool {
         !self.is_restart()
             && !self.survey.has_own_registry()
-            && (self.survey.registry_dir.is_none() || self.args.appointment.is_some())
+            && (self.survey.registry_dir.is_none()
+                || self.args.authority_appointment_file.is_some())
     }
 
     /// Returns the JSON-RPC addresses of nodes outside this site, from the registry's stores.
@@ -191,7 +192,7 @@ impl PlannedRestore<'_> {
     pub(super) async fn ensure_chain_runs_nowhere_else(&self) -> anyhow::Result<()> {
         old_site::ensure_no_survivors(
             self.plan.last_kept_block.genesis_hash,
-            &self.args.old_node,
+            &self.args.old_node_rpc_urls,
             &self.outside_rpc_addresses(),
             self.site.home(),
         )
@@ -232,10 +233,10 @@ impl PlannedRestore<'_> {
         let default_nodes = self
             .plan
             .last_kept_block
-            .validators
+            .next_block_validators
             .len()
             .min(max_validators);
-        let nodes = self.args.nodes.or(default_nodes.try_into().ok());
+        let nodes = self.args.validator_count.or(default_nodes.try_into().ok());
         ensure!(
             nodes.is_none_or(|nodes| usize::from(nodes) <= max_validators),
             UsageError(format!(
@@ -270,7 +271,7 @@ impl PlannedRestore<'_> {
         // while the surviving nodes are still up, and if there is no backup they supply the
         // authority key file and its appointment only afterwards.
         restart::check_has_no_owners(&self.plan.last_kept_block)?;
-        if self.args.authority_key.is_none()
+        if self.args.authority_key_file.is_none()
             && probe_authority_command(&self.startup).await?.is_some()
             && self.survey.backup.is_some()
         {
@@ -282,7 +283,7 @@ impl PlannedRestore<'_> {
     /// Stops the site, and stages a restored registry or a restarted chain. Returns the older
     /// blocks that the validators start without, and their sources.
     async fn stage(&self, staging: &StagingDir) -> anyhow::Result<history::DeferredHistory> {
-        match (self.target, &self.args.approvals) {
+        match (self.target, &self.args.loss_approvals_file) {
             (RestoreTarget::Claims(_), Some(file)) => claims::take_approvals(file, staging)?,
             (RestoreTarget::Claims(_), None) => {}
             _ => self.site.stop().await?,

@@ -66,7 +66,7 @@ impl SurvivingDisk {
         } = self.state.identity;
         self.state.considers_itself_fit_to_vote
             && position
-                .validators
+                .next_block_validators
                 .iter()
                 .any(|member| member.public_key == public_key && member.volume_id == volume_id)
     }
@@ -104,7 +104,7 @@ pub(super) fn detect_flaws(
         .flat_map(|log| log.last_votes_of_validators.clone())
         .chain(certified_precommits)
         .collect();
-    let all_validators_survive = survivors(disks, best).len() == best.validators.len();
+    let all_validators_survive = survivors(disks, best).len() == best.next_block_validators.len();
 
     for disk in disks {
         // The consensus log of a running node is not available here. Such a node has already
@@ -114,7 +114,10 @@ pub(super) fn detect_flaws(
         };
 
         let log_end = OwnVoteLogRange {
-            must_hold_votes_from: (disk.position().height.next(), disk.position().epoch),
+            must_hold_votes_from: (
+                disk.position().height.next(),
+                disk.position().next_block_epoch,
+            ),
             highest_own_vote: log.last_own_vote,
         };
         let lacks_own_vote = known_votes.iter().any(|signed| {
@@ -162,7 +165,7 @@ pub(super) fn rank(position: &ChainEndSummary) -> (Epoch, Height, Epoch) {
     (
         position.timelines.current().first_epoch,
         position.height,
-        position.epoch,
+        position.next_block_epoch,
     )
 }
 

@@ -93,10 +93,10 @@ impl ChainRestartFlags {
 /// Makes the plan, and verifies the part of the backup that the plan needs.
 pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Result<RestorePlan> {
     let flags = ChainRestartFlags {
-        timeline: args.timeline,
-        height: args.height.map(Height),
+        timeline: args.restart_from_timeline,
+        height: args.restart_from_height.map(Height),
         needs_new_validators: args.no_start,
-        only_writes_files: args.unpack.is_some(),
+        only_writes_files: args.unpack_into_dir.is_some(),
     };
 
     // A timeline that was given up with `backup disown` is a candidate only if --timeline names it.
@@ -126,7 +126,7 @@ pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Re
 
     // Only the plan of a restart has a new epoch, which the operator may override.
     let mut plan = plan_new_restore(survey, flags, candidates)?;
-    if let Some(epoch) = args.epoch
+    if let Some(epoch) = args.new_epoch
         && plan.new_epoch.is_some()
     {
         plan.new_epoch = Some(Epoch(epoch));
@@ -598,8 +598,8 @@ fn restart_from(
                 !timelines.includes_state_of(&disk.position().timelines, target);
             (
                 is_of_other_restart,
-                Reverse(disk.position().epoch),
-                disk.state.held_blocks.oldest_block,
+                Reverse(disk.position().next_block_epoch),
+                disk.state.held_blocks.oldest_block_height,
             )
         });
     if let Some(&disk) = disk_at_target {

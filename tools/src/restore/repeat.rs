@@ -52,10 +52,10 @@ impl EarlierChainRestart {
     pub(super) fn of_store(stored: &StoreContents, base: &ChainEndSummary) -> Option<Self> {
         let mut records = stored.epoch_records.values().map(|signed| &signed.record);
         let record = records.rfind(|record| record.kind == RecordKind::Restart)?;
-        let continues_from_base = record.handover.as_ref()?.base_block_hash == base.hash;
+        let continues_from_base = record.lost_epoch_handover.as_ref()?.base_block_hash == base.hash;
         continues_from_base.then_some(Self {
             created_timeline: record.number,
-            restarted_from_height: record.base_height,
+            restarted_from_height: record.starts_after_height,
         })
     }
 

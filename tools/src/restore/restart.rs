@@ -40,7 +40,7 @@ const ADMIN_TOKEN_FILE: &str = "admin_token";
 /// Fails if the chain has owners. Each owner starts its own validators, so this command cannot.
 pub(super) fn check_has_no_owners(end: &ChainEndSummary) -> anyhow::Result<()> {
     ensure!(
-        end.ownership.is_none(),
+        end.chain_ownership.is_none(),
         "the owners of this chain start their own validators, and approve a restart; write its files with --unpack DIR, and \
          continue with docs/disasters.md"
     );
@@ -70,7 +70,7 @@ pub(super) async fn check(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
     // The old nodes are probed to check that they are off. If no registry database survives, their
     // addresses are unknown unless the operator passes `--old-node`.
     if survey.registry_stores.is_empty() {
-        old_site::warn_if_unnamed(&restore.args.old_node);
+        old_site::warn_if_unnamed(&restore.args.old_node_rpc_urls);
     }
     restore.ensure_chain_runs_nowhere_else().await
 }
@@ -79,7 +79,7 @@ pub(super) async fn check(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
 /// `AUTHORITY_COMMAND`, the registry's key file, or the backup.
 async fn authority_key(restore: &PlannedRestore<'_>) -> anyhow::Result<AuthorityKeyLocation> {
     let survey = &restore.survey;
-    let named_file = restore.args.authority_key.as_ref();
+    let named_file = restore.args.authority_key_file.as_ref();
     if named_file.is_none()
         && let Some(command) = probe_authority_command(&restore.startup).await?
     {
@@ -123,7 +123,7 @@ fn appointment_of(
     let in_registry = read_from(survey.registry_dir.as_deref())?;
     let in_backup = survey
         .registry_backup()
-        .and_then(|backup| backup.contents.appointment.clone());
+        .and_then(|backup| backup.contents.authority_appointment.clone());
     let on_disks = survey
         .disks
         .iter()
@@ -141,7 +141,13 @@ fn appointment_of(
 
     // An appointment file next to the `--authority-key` file is the last choice, because it may not
     // have all the approvals of the offline keys yet.
-    let beside_key = read_from(restore.args.authority_key.as_deref().and_then(Path::parent))?;
+    let beside_key = read_from(
+        restore
+            .args
+            .authority_key_file
+            .as_deref()
+            .and_then(Path::parent),
+    )?;
     Ok(beside_key.map(|boxed| *boxed).filter(is_current))
 }
 
@@ -150,7 +156,7 @@ pub(super) async fn find_signer(
     restore: &PlannedRestore<'_>,
 ) -> anyhow::Result<RestartRecordSigner> {
     let key = authority_key(restore).await?;
-    let appointment = match &restore.args.appointment {
+    let appointment = match &restore.args.authority_appointment_file {
         Some(file) => Some(read_json(file)?),
         None => appointment_of(restore, key.public())?,
     };
@@ -203,7 +209,10 @@ pub(super) async fn stage(
         chain_directory: &chain,
         last_block_hash: end.hash,
         requested_validators: restore.target.validator_count(restore.args),
-        default_validators: end.validators.len().min(restore.site.max_validators()),
+        default_validators: end
+            .next_block_validators
+            .len()
+            .min(restore.site.max_validators()),
         new_epoch: restore.plan.new_epoch.map(|epoch| epoch.0),
         signer: &signer,
     };
@@ -222,15 +231,15 @@ pub(super) async fn stage(
         // that many validators. If it did not, a setting may have overridden the request.
         let was_target_reached = old_store
             .validator_target
-            .is_some_and(|scaled| scaled.requested_validators == end.validators.len());
-        let keeps_target = was_target_reached && restore.args.nodes.is_none();
+            .is_some_and(|scaled| scaled.requested_validators == end.next_block_validators.len());
+        let keeps_target = was_target_reached && restore.args.validator_count.is_none();
         let old_store = merge_audit_trails(old_store, &restore.survey.registry_stores);
         carry_over(&staging.registry_dir(), &old_store, keeps_target)?;
     }
 
     let loss = AcceptedLoss {
         blocks: accepted_loss(restore),
-        restart: signed.record.number,
+        last_included_restore_epoch: signed.record.number,
     };
     accept_loss(&staging.registry_dir(), loss)?;
     Ok(deferred)

@@ -52,7 +52,7 @@ pub(super) async fn check_registry(restore: &PlannedRestore<'_>) -> anyhow::Resu
         // The offline keys must appoint the registry's key again, with a higher generation than that
         // of any appointment in the chain or the backup.
         let saved_generation = saved
-            .appointment
+            .authority_appointment
             .as_ref()
             .map_or(0, |known| known.authority_generation);
         let generation = restore
@@ -62,15 +62,18 @@ pub(super) async fn check_registry(restore: &PlannedRestore<'_>) -> anyhow::Resu
             .max(saved_generation)
             + 1;
         ensure!(
-            restore.args.appointment.is_some(),
+            restore.args.authority_appointment_file.is_some(),
             "a takeover needs an appointment by the offline keys. Their holders each run:\n  axolotl authority appoint {key} \
              --generation {generation} --genesis genesis.json --key KEY --file appointment.json\nThen add --appointment appointment.json"
         );
     }
-    if let (Some(file), Some(key)) = (&restore.args.appointment, saved.store.authority) {
+    if let (Some(file), Some(key)) = (
+        &restore.args.authority_appointment_file,
+        saved.store.authority,
+    ) {
         check_authority(
             &backup.spec,
-            restore.plan.last_kept_block.ownership.as_ref(),
+            restore.plan.last_kept_block.chain_ownership.as_ref(),
             key,
             Some(&read_json(file)?),
         )
@@ -85,7 +88,7 @@ pub(super) async fn check_registry(restore: &PlannedRestore<'_>) -> anyhow::Resu
     // Fail now if `AUTHORITY_COMMAND` is set and does not work.
     probe_authority_command(&restore.startup).await?;
 
-    for url in &restore.args.old_node {
+    for url in &restore.args.old_node_rpc_urls {
         if let Some(sign) =
             old_site::sign_of_life(restore.plan.last_kept_block.genesis_hash, url, true).await?
         {
@@ -123,13 +126,13 @@ pub(super) fn stage_registry(
 
     let named_appointment = restore
         .args
-        .appointment
+        .authority_appointment_file
         .as_deref()
         .map(read_json)
         .transpose()?;
     let contents = Contents {
-        made_ms: saved.made_ms,
-        appointment: named_appointment.or_else(|| saved.appointment.clone()),
+        taken_at_unix_ms: saved.taken_at_unix_ms,
+        authority_appointment: named_appointment.or_else(|| saved.authority_appointment.clone()),
         store: saved.store.clone(),
         settings: None,
     };
@@ -161,7 +164,7 @@ pub(super) struct RecoveryDecision {
 impl RecoveryDecision {
     /// Returns the decision that the plan needs, if it needs one.
     pub(super) fn of(restore: &PlannedRestore<'_>) -> anyhow::Result<Option<Self>> {
-        let approvals = match restore.args.approvals.as_deref() {
+        let approvals = match restore.args.loss_approvals_file.as_deref() {
             Some(file) => read_json(file)?,
             None => Vec::new(),
         };
@@ -209,8 +212,8 @@ impl RecoveryDecision {
         is_ready.then(|| RecoverRequest {
             epoch_in_force: recovery.map_or(status.epoch, |recovery| recovery.epoch_without_quorum),
             accept_data_loss: self.accepts_block_loss,
-            take_over: !self.accepts_block_loss,
-            approvals: self.offline_key_approvals.clone(),
+            take_over_from_other_registry: !self.accepts_block_loss,
+            data_loss_approvals: self.offline_key_approvals.clone(),
         })
     }
 

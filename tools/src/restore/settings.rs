@@ -109,7 +109,7 @@ pub(super) fn apply(
             return text.to_owned();
         }
         let in_home = home.join(text);
-        let path = if setting.is_file && in_home.exists() {
+        let path = if setting.is_file_path && in_home.exists() {
             in_home
         } else {
             absolute(text).unwrap_or(in_home)
@@ -135,7 +135,7 @@ pub(super) fn apply(
         let from_user = user_value(saved, setting, sources).filter(|value| !is_outdated(value));
         if let Some(value) = from_user {
             let text = resolve_path(setting, &value.text);
-            if !setting.is_file || is_lasting_file(Path::new(&text)) {
+            if !setting.is_file_path || is_lasting_file(Path::new(&text)) {
                 // Save the user's value in the settings file too, because the chain may later be
                 // started without the flag or environment variable that gave it.
                 draft.set(setting, text);
@@ -241,7 +241,7 @@ pub(super) fn omitted_settings(saved: &SavedSettings, sources: &SettingSources) 
     let mut names = BTreeSet::new();
     for setting in saved.all() {
         let name = setting.name.as_str();
-        let is_required = (setting.is_security || ESSENTIAL_SETTINGS.contains(&name))
+        let is_required = (setting.is_security_setting || ESSENTIAL_SETTINGS.contains(&name))
             && !DISPENSABLE_SECURITY_SETTINGS.contains(&name);
         if !is_required || is_default(setting, &setting.value, sources) {
             continue;
@@ -278,7 +278,7 @@ fn applicable_settings<'a>(
         && site
             .home()?
             .description()
-            .is_some_and(|known| known.spares.is_some());
+            .is_some_and(|known| known.requested_spare_count.is_some());
 
     let mut applicable = Vec::new();
     for setting in saved.all() {
@@ -310,7 +310,7 @@ fn applicable_settings<'a>(
 
         if !catalogue.has(role, name) {
             ensure!(
-                !setting.is_security,
+                !setting.is_security_setting,
                 "the chain was protected by {name}, which this release lacks; restore it with the release that made the backup"
             );
             if should_warn {
@@ -320,7 +320,7 @@ fn applicable_settings<'a>(
             }
         } else if !site.launcher().overrides_setting(catalogue, role, name) {
             applicable.push(setting);
-        } else if should_warn && setting.is_security {
+        } else if should_warn && setting.is_security_setting {
             output::note(&format!(
                 "warning: the {role} had {name}, which `axolotl up` cannot apply here; see docs/settings.md"
             ));
@@ -398,7 +398,7 @@ impl SettingsDraft {
 
     /// Adds a setting with its saved value or file.
     fn restore(&mut self, saved: &SavedSettings, setting: &SavedSetting) {
-        if !setting.is_file {
+        if !setting.is_file_path {
             self.set(setting, setting.value.clone());
             return;
         }
@@ -408,7 +408,7 @@ impl SettingsDraft {
         let last_sharer = saved
             .all()
             .iter()
-            .rfind(|other| other.is_file && other.value == setting.value)
+            .rfind(|other| other.is_file_path && other.value == setting.value)
             .unwrap_or(setting);
         let name = format!("{}.{}", last_sharer.role, key_of(&last_sharer.name));
         if let Some(content) = saved.content(setting) {

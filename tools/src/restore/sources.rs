@@ -153,7 +153,7 @@ impl HistorySources {
     }
 
     fn shared_with_disk(&self, disk: &SurvivingDisk) -> BlockRanges {
-        self.shared_with(disk.state.held_blocks.oldest_block, disk.position())
+        self.shared_with(disk.state.held_blocks.oldest_block_height, disk.position())
     }
 
     fn add_disk(&mut self, disk: &SurvivingDisk) {
@@ -206,7 +206,7 @@ impl HistorySources {
             Some(blocks) => blocks,
             None => {
                 let holdings = snapshot_holdings(path, &spec)?;
-                self.shared_with(holdings.oldest_block, &holdings.chain_end)
+                self.shared_with(holdings.oldest_block_height, &holdings.chain_end)
             }
         };
         self.add(

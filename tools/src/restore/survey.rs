@@ -174,7 +174,7 @@ impl RestoreSurvey {
                 }
             }
         }
-        for path in &args.disk {
+        for path in &args.surviving_data_dirs {
             let disk = inspect_outside_disk(path, startup)
                 .await
                 .with_context(|| format!("--disk {}", path.display()))?;
@@ -298,7 +298,9 @@ impl RestoreSurvey {
     pub(super) fn highest_epoch(&self) -> Epoch {
         let stores = self.registry_stores.iter();
         let of_stores = stores.flat_map(|stored| stored.epoch_records.keys().copied());
-        let of_disks = self.all_disks().map(|disk| disk.position().epoch);
+        let of_disks = self
+            .all_disks()
+            .map(|disk| disk.position().next_block_epoch);
         let of_backups = self.backups().map(Backup::highest_epoch);
         let epochs = of_stores.chain(of_disks).chain(of_backups);
         epochs.max().unwrap_or_default()
@@ -440,5 +442,5 @@ impl RestoreSurvey {
 /// Returns whether a registry's store has reached a timeline. A store that predates the restore
 /// which started the timeline cannot learn who its validators are.
 pub(super) fn knows_timeline(stored: &StoreContents, timeline: Epoch) -> bool {
-    stored.epoch_state.in_force >= timeline || stored.epoch_records.contains_key(&timeline)
+    stored.epoch_state.epoch_in_force >= timeline || stored.epoch_records.contains_key(&timeline)
 }

@@ -70,7 +70,7 @@ impl RestoreTarget {
     pub(super) fn validator_count(&self, args: &RestoreArgs) -> Option<usize> {
         match self {
             Self::Claims(_) => Some(1),
-            _ => args.nodes.map(usize::from),
+            _ => args.validator_count.map(usize::from),
         }
     }
 

@@ -91,7 +91,7 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
         return Ok(DiskState {
             identity: DataDir::identity(path)?,
             held_blocks: holdings,
-            genesis_height: genesis.origin_height,
+            genesis_height: genesis.genesis_height,
             is_running: true,
             considers_itself_fit_to_vote: !is_unfit,
             consensus_log: None,
@@ -113,7 +113,9 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
     // supply the record's appointment with `--appointment`.
     let last_change = chain
         .epochs()
-        .successor(Epoch(head.validators.epoch().0.saturating_sub(1)))
+        .successor(Epoch(
+            head.next_block_validators.epoch().0.saturating_sub(1),
+        ))
         .unwrap_or_default();
     let head_precommits = head
         .certificate
@@ -130,10 +132,10 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
         is_running: false,
         considers_itself_fit_to_vote: previous.volume_unfit_reason.is_none()
             && lost_votes_evidence <= Some(LossEvidence::ShortLog)
-            && startup.log_losses.lost_seal_epoch < Some(head.validators.epoch())
+            && startup.log_losses.lost_seal_epoch < Some(head.next_block_validators.epoch())
             && has_readable_records(&directory),
         offline_keys: chain.spec().authorities.offline_keys.clone(),
-        appointment: last_change.and_then(|change| change.signed_record.appointment),
+        appointment: last_change.and_then(|change| change.signed_record.authority_appointment),
         consensus_log: Some(ConsensusLogSummary {
             highest_block_ever_held: startup.highest_block_ever_held,
             last_own_vote: startup.logged_own_votes.highest_own_vote,

@@ -30,13 +30,14 @@ const PROGRESS_LINE_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Args, Clone, Debug)]
 pub struct DumpArgs {
     /// New file for the dump. Its directory also needs room for a temporary copy of the state.
-    pub file: PathBuf,
+    #[arg(id = "file", value_name = "FILE")]
+    pub dump_output_file: PathBuf,
     /// Data directory of the node, which must be stopped and have all blocks.
     #[arg(long, env = "DATA_DIR", default_value = "data", value_name = "DIR")]
     pub data_dir: PathBuf,
     /// Genesis document of the chain, if the data directory has only its summary.
-    #[arg(long, value_name = "FILE")]
-    pub genesis: Option<PathBuf>,
+    #[arg(id = "genesis", long = "genesis", value_name = "FILE")]
+    pub genesis_file: Option<PathBuf>,
     #[command(flatten)]
     pub(super) password: KeyPasswordArgs,
     #[command(flatten)]
@@ -45,14 +46,17 @@ pub struct DumpArgs {
 
 pub(super) fn run(args: &DumpArgs) -> anyhow::Result<()> {
     check_data_dir(&args.data_dir)?;
-    ensure_absent(&args.file)?;
+    ensure_absent(&args.dump_output_file)?;
 
     let StoppedNode {
         data_dir: dir,
         chain,
         ..
     } = StoppedNode::open(&args.data_dir, &args.password)?;
-    let genesis = args.genesis.clone().unwrap_or_else(|| dir.genesis_path());
+    let genesis = args
+        .genesis_file
+        .clone()
+        .unwrap_or_else(|| dir.genesis_path());
     if !genesis.exists() {
         bail!(
             "{}: no such file; specify the genesis document of the chain, with its accounts, with --genesis",
@@ -60,7 +64,7 @@ pub(super) fn run(args: &DumpArgs) -> anyhow::Result<()> {
         );
     }
 
-    let mut scratch = args.file.clone();
+    let mut scratch = args.dump_output_file.clone();
     scratch.as_mut_os_string().push(".tmp");
     let _scratch_guard = create_scratch(&scratch)?;
     let unfinished = UnfinishedFile(scratch.join("unfinished"));
@@ -75,9 +79,9 @@ pub(super) fn run(args: &DumpArgs) -> anyhow::Result<()> {
 
     file.sync_all().at("sync", &unfinished.0)?;
     // Check again, because the dump may have taken hours and the rename would replace a file.
-    ensure_absent(&args.file)?;
-    fs::rename(&unfinished.0, &args.file).at("rename to", &args.file)?;
-    sync_dir(parent(&args.file))?;
+    ensure_absent(&args.dump_output_file)?;
+    fs::rename(&unfinished.0, &args.dump_output_file).at("rename to", &args.dump_output_file)?;
+    sync_dir(parent(&args.dump_output_file))?;
     print(args, &chain.head(), contents)
 }
 
@@ -155,11 +159,16 @@ impl ProgressDisplay {
 }
 
 fn print(args: &DumpArgs, head: &Head, contents: StateDumpCounts) -> anyhow::Result<()> {
-    let StateDumpCounts { accounts, slots } = contents;
+    let StateDumpCounts {
+        accounts,
+        storage_slots: slots,
+    } = contents;
     if args.output.json {
-        let bytes = fs::metadata(&args.file).at("look at", &args.file)?.len();
+        let bytes = fs::metadata(&args.dump_output_file)
+            .at("look at", &args.dump_output_file)?
+            .len();
         return output::print_json(&json!({
-            "file": args.file,
+            "file": args.dump_output_file,
             "bytes": bytes,
             "height": head.height(),
             "block_hash": head.hash,
@@ -170,7 +179,10 @@ fn print(args: &DumpArgs, head: &Head, contents: StateDumpCounts) -> anyhow::Res
     }
 
     output::print(&table::key_value_lines(&[
-        ("Dump", format!("{} is written", args.file.display())),
+        (
+            "Dump",
+            format!("{} is written", args.dump_output_file.display()),
+        ),
         ("Block", format!("{} {}", head.height(), head.hash)),
         ("State root", head.header.state_root.to_string()),
         ("State", format!("{accounts} accounts, {slots} slots")),

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 /// The fields of a genesis that are needed to inspect a disk or a backup.
 pub(crate) struct GenesisOutline {
     /// The height of the genesis block.
-    pub(crate) origin_height: Origin,
+    pub(crate) genesis_height: Origin,
     pub(crate) offline_keys: Option<OfflineKeys>,
 }
 
@@ -36,7 +36,7 @@ impl GenesisOutline {
             serde_json::from_reader(file).with_context(|| path.display().to_string())?;
 
         Ok(Self {
-            origin_height: Origin::of_document(&json!({ "number": number }))
+            genesis_height: Origin::of_document(&json!({ "number": number }))
                 .with_context(|| format!("{}: `number` is not a valid height", path.display()))?,
             offline_keys: axolotl.offline_keys,
         })

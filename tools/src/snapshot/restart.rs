@@ -67,7 +67,8 @@ the record: axolotl authority approve-restart")]
 #[derive(Args, Clone, Debug)]
 pub struct SignArgs {
     /// File for the record; it must not exist.
-    pub file: PathBuf,
+    #[arg(id = "file", value_name = "FILE")]
+    pub restart_record_output_file: PathBuf,
     /// Data directory of one new node, into which the snapshot was imported. The chain continues above its last block.
     #[arg(long, env = "DATA_DIR", default_value = "data", value_name = "DIR")]
     pub data_dir: PathBuf,
@@ -76,25 +77,26 @@ pub struct SignArgs {
     /// A new validator: label, public key and volume ID. Repeat for each; none may have the key or the volume of an
     /// earlier validator.
     #[arg(long = "validator", required = true, value_name = "LABEL,KEY,VOLUME", value_parser = read_validator)]
-    pub validators: Vec<Member>,
+    #[arg(id = "validators")]
+    pub new_validators: Vec<Member>,
     /// On a chain with owners: a file that `axolotl owner endorse --out` wrote. Repeat for each validator.
-    #[arg(long = "endorsement", value_name = "FILE")]
-    pub endorsements: Vec<PathBuf>,
+    #[arg(id = "endorsements", long = "endorsement", value_name = "FILE")]
+    pub owner_endorsement_files: Vec<PathBuf>,
     /// File with the authority key of the chain, unless AUTHORITY_COMMAND signs.
-    #[arg(long, value_name = "FILE")]
-    pub authority_key: Option<PathBuf>,
+    #[arg(id = "authority_key", long = "authority-key", value_name = "FILE")]
+    pub authority_key_file: Option<PathBuf>,
     #[command(flatten)]
-    pub(super) signing: SigningArgs,
+    pub(super) authority_signing_program: SigningArgs,
     /// Appointment of the authority key, if it is not the one in the genesis: see `axolotl authority appoint`.
-    #[arg(long, value_name = "FILE")]
-    pub appointment: Option<PathBuf>,
+    #[arg(id = "appointment", long = "appointment", value_name = "FILE")]
+    pub authority_appointment_file: Option<PathBuf>,
     /// Number of the new epoch. A second restart from one snapshot needs one above the last that the first reached.
-    #[arg(long, value_name = "N")]
-    pub epoch: Option<u64>,
+    #[arg(id = "epoch", long = "epoch", value_name = "N")]
+    pub new_epoch: Option<u64>,
     /// JSON-RPC address of an old validator or gateway; repeat for each. Nothing is signed while one responds, or a node of the
     /// chain runs on this machine.
-    #[arg(long, value_name = "URL")]
-    pub old_node: Vec<String>,
+    #[arg(id = "old_node", long = "old-node", value_name = "URL")]
+    pub old_node_rpc_urls: Vec<String>,
     /// Accept the loss of all blocks after the snapshot.
     #[arg(long)]
     pub accept_data_loss: bool,
@@ -106,7 +108,8 @@ pub struct SignArgs {
 #[derive(Args, Clone, Debug)]
 pub struct ApplyArgs {
     /// File with the record.
-    pub file: PathBuf,
+    #[arg(id = "file", value_name = "FILE")]
+    pub restart_record_file: PathBuf,
     /// Data directory into which the snapshot was imported; its node must be stopped.
     #[arg(long, env = "DATA_DIR", default_value = "data", value_name = "DIR")]
     pub data_dir: PathBuf,
@@ -221,13 +224,13 @@ impl RestartChoices {
     ) -> anyhow::Result<SignedRecord> {
         let head = chain.head();
         let base = (head.height(), Hash(head.hash.0));
-        let mut record = restart_record(&head.validators, base, self.new_validators);
+        let mut record = restart_record(&head.next_block_validators, base, self.new_validators);
         if let Some(number) = self.new_epoch {
             record.number = Epoch(number);
         }
 
         let number = record.number;
-        let head_epoch = head.validators.epoch();
+        let head_epoch = head.next_block_validators.epoch();
         ensure!(
             number > head_epoch && number.0 - head_epoch.0 <= MAX_EPOCH_STEP,
             "epoch {number}: it must be above {head_epoch}, by at most {MAX_EPOCH_STEP}"
@@ -238,7 +241,7 @@ impl RestartChoices {
         }
 
         // On a chain with owners, the owners stay, and each new validator needs an endorsement.
-        if let Some(ownership) = head.validators.ownership() {
+        if let Some(ownership) = head.next_block_validators.ownership() {
             let seat = |member| endorsed_seat(ownership, &self.endorsements, member);
             record.ownership = Some(Box::new(Ownership {
                 owners: ownership.owners.clone(),
@@ -253,11 +256,11 @@ impl RestartChoices {
         }
         complete_charter(
             &mut record,
-            head.validators.ownership(),
+            head.next_block_validators.ownership(),
             self.appointment.as_ref(),
         );
-        record.link_to_governance_of(&head.validators);
-        check_succession(&chain.spec().chain, &head.validators, &record)?;
+        record.link_to_governance_of(&head.next_block_validators);
+        check_succession(&chain.spec().chain, &head.next_block_validators, &record)?;
 
         // Sign in the form (short or full) that the chain's parameters specify. The registry learns
         // from this signature which form the chain uses.
@@ -268,7 +271,7 @@ impl RestartChoices {
             AuthorityKeyLocation::Outside(command) => command.sign(&message).await?,
         };
         Ok(SignedRecord {
-            appointment: self.appointment.map(Box::new),
+            authority_appointment: self.appointment.map(Box::new),
             ..record.with_signature(signature)
         })
     }
@@ -315,7 +318,10 @@ pub(crate) fn activate(
 }
 
 async fn sign(args: &SignArgs) -> anyhow::Result<()> {
-    let (key, key_source) = match (&args.authority_key, args.signing.command()) {
+    let (key, key_source) = match (
+        &args.authority_key_file,
+        args.authority_signing_program.command(),
+    ) {
         (Some(file), _) => (
             AuthorityKeyLocation::Here(read_key(file)?),
             file.display().to_string(),
@@ -336,14 +342,18 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
         }
     };
     let restart = RestartChoices {
-        new_validators: args.validators.clone(),
+        new_validators: args.new_validators.clone(),
         endorsements: args
-            .endorsements
+            .owner_endorsement_files
             .iter()
             .map(read_endorsement)
             .collect::<anyhow::Result<_>>()?,
-        new_epoch: args.epoch,
-        appointment: args.appointment.as_deref().map(read_json).transpose()?,
+        new_epoch: args.new_epoch,
+        appointment: args
+            .authority_appointment_file
+            .as_deref()
+            .map(read_json)
+            .transpose()?,
     };
 
     let chain = read_chain(&args.data_dir, &args.password)?;
@@ -355,29 +365,30 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
     confirm_loss(args.accept_data_loss, base_height)?;
     check_authority(
         spec,
-        head.validators.ownership(),
+        head.next_block_validators.ownership(),
         key.public(),
         restart.appointment.as_ref(),
     )
     .context(key_source)?;
-    old_site::ensure_no_survivors(spec.chain.genesis_hash, &args.old_node, &[], None).await?;
-    old_site::warn_if_unnamed(&args.old_node);
+    old_site::ensure_no_survivors(spec.chain.genesis_hash, &args.old_node_rpc_urls, &[], None)
+        .await?;
+    old_site::warn_if_unnamed(&args.old_node_rpc_urls);
 
     let signed = restart.sign(&chain, &key).await?;
     let number = signed.record.number;
     let text = format!("{}\n", serde_json::to_string_pretty(&signed)?);
-    create_exclusive(&args.file, text.as_bytes(), 0o644)?;
+    create_exclusive(&args.restart_record_output_file, text.as_bytes(), 0o644)?;
 
     // Report which approvals the record still needs.
     let offline_keys = spec.authorities.offline_keys.as_ref();
     let missing_holders = offline_keys.map_or(0, |keys| keys.threshold);
     let missing_seats = head
-        .validators
+        .next_block_validators
         .ownership()
         .map_or(0, Ownership::supermajority);
     if args.output.json {
         return output::print_json(&json!({
-            "file": args.file,
+            "file": args.restart_record_output_file,
             "epoch": number,
             "height": base_height,
             "block_hash": base_hash,
@@ -396,7 +407,10 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
         _ => format!("{holders}; {owners}"),
     };
     output::print(&table::key_value_lines(&[
-        ("Record", args.file.display().to_string()),
+        (
+            "Record",
+            args.restart_record_output_file.display().to_string(),
+        ),
         (
             "Continues above block",
             format!("{base_height} {base_hash}"),
@@ -407,8 +421,8 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
 }
 
 fn apply(args: &ApplyArgs) -> anyhow::Result<()> {
-    let name = || args.file.display().to_string();
-    let signed: SignedRecord = read_json(&args.file)?;
+    let name = || args.restart_record_file.display().to_string();
+    let signed: SignedRecord = read_json(&args.restart_record_file)?;
     let record = &signed.record;
     ensure!(
         record.kind == RecordKind::Restart,
@@ -426,7 +440,7 @@ fn apply(args: &ApplyArgs) -> anyhow::Result<()> {
         return output::print_json(&json!({
             "data_dir": args.data_dir,
             "epoch": record.number,
-            "height": record.base_height,
+            "height": record.starts_after_height,
             "new": is_new,
             "validator": is_validator,
         }));
@@ -439,7 +453,10 @@ fn apply(args: &ApplyArgs) -> anyhow::Result<()> {
     };
     output::print(&table::key_value_lines(&[
         ("Data directory", args.data_dir.display().to_string()),
-        ("Continues above block", record.base_height.to_string()),
+        (
+            "Continues above block",
+            record.starts_after_height.to_string(),
+        ),
         ("Epoch", record.number.to_string()),
         ("Its node", role.to_owned()),
     ]))

@@ -36,10 +36,12 @@ use crate::{
 #[derive(Args, Clone, Debug)]
 pub struct ServeArgs {
     /// Data directory of a stopped node, or a snapshot with blocks. It is only read, and needs no key.
-    path: PathBuf,
+    #[arg(id = "path", value_name = "PATH")]
+    data_dir_or_snapshot: PathBuf,
     /// The node whose data this is, if the registry's runtime starts the command.
-    #[arg(long, hide = true, requires = "reader_token")]
-    managed: Option<NodeId>,
+    #[arg(long = "managed", hide = true, requires = "reader_token")]
+    #[arg(id = "managed", value_name = "MANAGED")]
+    registry_managed_node: Option<NodeId>,
     /// The token that the runtime gives it.
     #[arg(long, env = "READER_TOKEN", hide = true, hide_env_values = true)]
     reader_token: Option<Token>,
@@ -73,23 +75,23 @@ impl ServeArgs {
 /// When the path holds none of the blocks that the chain lacks, or belongs to another chain, or
 /// when the registry refuses or is unreachable.
 pub(super) async fn run(args: ServeArgs, sources: &SettingSources) -> anyhow::Result<()> {
-    let path = &args.path;
+    let path = &args.data_dir_or_snapshot;
     let registry = args.registry(sources)?;
     path.metadata().at("open", path)?;
 
-    let reader = HistoryReader::new(&registry, args.managed.clone());
+    let reader = HistoryReader::new(&registry, args.registry_managed_node.clone());
     let work = reader.query_missing_blocks().await?;
 
     let mut served = BlockRanges::default();
-    let mut missing = work.missing_blocks.clone();
+    let mut missing = work.blocks_no_node_holds.clone();
     if !missing.is_empty() {
         let history = open_history(path, &work, &registry)
             .await
             .with_context(|| path.display().to_string())?;
         let held_blocks = history.holds();
         missing = reader.serve(history).await?;
-        served = work.missing_blocks.without(&missing);
-        if served.is_empty() && args.managed.is_none() {
+        served = work.blocks_no_node_holds.without(&missing);
+        if served.is_empty() && args.registry_managed_node.is_none() {
             bail!(
                 "{} holds {held_blocks}, and the chain lacks {missing}; try another copy",
                 path.display()

@@ -130,7 +130,7 @@ fn recover_from_log(
             StartupAction::StoreBlock { proof, bytes } if !chain.lacks_state() => {
                 chain.importer().replay(&[RawBlock {
                     epoch_records: Vec::new(),
-                    block: bytes.into(),
+                    encoded_block: bytes.into(),
                     proof,
                 }])?;
             }

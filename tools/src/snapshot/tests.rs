@@ -76,10 +76,10 @@ impl Workdir {
     pub(crate) fn export(&self, file: &str) -> anyhow::Result<ExitCode> {
         run_alone(SnapshotArgs {
             command: SnapshotCommand::Export(ExportArgs {
-                file: self.path(file),
+                snapshot_output_file: self.path(file),
                 data_dir: self.path("node"),
                 password: KeyPasswordArgs::default(),
-                blocks: true,
+                should_include_blocks: true,
                 output: OutputArgs { json: true },
             }),
         })
@@ -89,7 +89,7 @@ impl Workdir {
         run_alone(SnapshotArgs {
             command: SnapshotCommand::Import(ImportArgs {
                 file: self.path(file),
-                genesis: self.path("genesis.json"),
+                genesis_file: self.path("genesis.json"),
                 data_dir: self.path(node),
                 password: KeyPasswordArgs::default(),
                 output: OutputArgs { json: false },
@@ -101,8 +101,8 @@ impl Workdir {
         run_alone(SnapshotArgs {
             command: SnapshotCommand::Verify(VerifyArgs {
                 file: self.path(file),
-                genesis: self.path("genesis.json"),
-                records: None,
+                genesis_file: self.path("genesis.json"),
+                epoch_records_output_file: None,
                 output: OutputArgs { json: true },
             }),
         })
@@ -142,9 +142,9 @@ fn a_dump_overwrites_nothing_and_leaves_no_partial_output() {
     let place = Workdir::new(3);
     let dump_with = |genesis: Option<&str>| {
         dump::run(&DumpArgs {
-            file: place.path("state"),
+            dump_output_file: place.path("state"),
             data_dir: place.path("node"),
-            genesis: genesis.map(|name| place.path(name)),
+            genesis_file: genesis.map(|name| place.path(name)),
             password: KeyPasswordArgs::default(),
             output: OutputArgs { json: false },
         })
@@ -231,20 +231,20 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
     };
     let sign = |accept_data_loss| {
         restart(RestartCommand::Sign(Box::new(SignArgs {
-            endorsements: Vec::new(),
-            old_node: Vec::new(),
-            file: place.path("restart.json"),
+            owner_endorsement_files: Vec::new(),
+            old_node_rpc_urls: Vec::new(),
+            restart_record_output_file: place.path("restart.json"),
             data_dir: place.path("new"),
             password: KeyPasswordArgs::default(),
-            validators: vec![Member {
+            new_validators: vec![Member {
                 node_id: NodeId::numbered(9),
                 public_key: new.public_key,
                 volume_id: new.volume_id,
             }],
-            authority_key: Some(place.path("authority")),
-            signing: Default::default(),
-            appointment: None,
-            epoch: None,
+            authority_key_file: Some(place.path("authority")),
+            authority_signing_program: Default::default(),
+            authority_appointment_file: None,
+            new_epoch: None,
             accept_data_loss,
             output: OutputArgs { json: true },
         })))
@@ -254,7 +254,7 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
     sign(true).unwrap();
     let apply = || {
         restart(RestartCommand::Apply(ApplyArgs {
-            file: place.path("restart.json"),
+            restart_record_file: place.path("restart.json"),
             data_dir: place.path("new"),
             password: KeyPasswordArgs::default(),
             output: OutputArgs { json: false },
@@ -264,15 +264,18 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
         let key = place.path(&format!("offline{seed}"));
         fs::write(&key, hex::encode([seed; 32])).unwrap();
         let holder = HolderArgs {
-            genesis: place.path("genesis.json"),
-            key: key.into(),
-            file: place.path(file),
+            genesis_file: place.path("genesis.json"),
+            signing_key: key.into(),
+            shared_decision_file: place.path(file),
             output: OutputArgs { json: false },
         };
         let records = RecordsArgs::default();
         tokio::runtime::Runtime::new()
             .unwrap()
-            .block_on(approve_restart(&ApproveRestartArgs { holder, records }))
+            .block_on(approve_restart(&ApproveRestartArgs {
+                offline_key_holder: holder,
+                signed_records: records,
+            }))
     };
     // The second holder has lost the key.
     for seed in [HOLDERS[0], HOLDERS[2]] {
@@ -304,7 +307,7 @@ fn a_lost_chain_is_continued_by_a_new_validator() {
     let dir = DataDir::open(&place.path("new")).unwrap();
     assert!(dir.was_stopped() && dir.log_matches_volume());
     let head = place.chain("new").head();
-    let members = head.validators.members();
+    let members = head.next_block_validators.members();
     assert_eq!((head.height(), members.len()), (Height(5), 1));
     assert_eq!(members[0].public_key, new.public_key);
 }
@@ -314,7 +317,7 @@ fn a_snapshot_holds_every_block_after_the_genesis_even_if_the_genesis_height_is_
     for origin in [Origin::ZERO, HIGH_ORIGIN] {
         let place = Workdir::above(origin, 5);
         let genesis = outline::GenesisOutline::read(&place.path("genesis.json"));
-        assert_eq!(genesis.unwrap().origin_height, origin);
+        assert_eq!(genesis.unwrap().genesis_height, origin);
         place.export("file").unwrap();
         place.verify("file").unwrap();
         place.import("file", "copy").unwrap();

@@ -41,7 +41,8 @@ pub(crate) struct GatewayStatus {
     pub(crate) url: String,
     state: GatewayState,
     /// Why the gateway is not ready.
-    detail: Option<String>,
+    #[serde(rename = "detail")]
+    not_ready_reason: Option<String>,
     pub(crate) warnings: Vec<Notice>,
     /// The gateway's nodes that are down or not ready.
     #[serde(skip)]
@@ -184,7 +185,7 @@ impl GatewayStatus {
         Self {
             url: url_secrets::shown(url),
             state,
-            detail,
+            not_ready_reason: detail,
             warnings: self_status.warnings,
             unready_nodes: self_status.unready_nodes,
         }
@@ -197,7 +198,7 @@ impl GatewayStatus {
 
 impl fmt::Display for GatewayStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let detail = self.detail.as_deref().unwrap_or_default();
+        let detail = self.not_ready_reason.as_deref().unwrap_or_default();
         write!(f, "Gateway {}: ", self.url)?;
         match self.state {
             GatewayState::Ready => f.write_str("ready"),

@@ -11,8 +11,8 @@ pub(super) fn describe(maintenance: &MaintenanceStatus) -> String {
         zone,
         phase,
         expires_at: until,
-        nodes,
-        waits_for,
+        nodes_allowed_down: nodes,
+        waiting_reason: waits_for,
     } = maintenance;
 
     let state = match phase {

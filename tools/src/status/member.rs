@@ -20,16 +20,16 @@ pub(super) async fn run_if_named(
 ) -> anyhow::Result<Option<ExitCode>> {
     let mut endpoints = match OwnEndpoints::in_settings(&args.chain, sources) {
         Some(endpoints) => endpoints,
-        None if args.node.is_empty() => return Ok(None),
+        None if args.own_node_urls.is_empty() => return Ok(None),
         None => OwnEndpoints {
             node_urls: Vec::new(),
             gateway_url: None,
         },
     };
-    if !args.node.is_empty() {
-        endpoints.node_urls.clone_from(&args.node);
+    if !args.own_node_urls.is_empty() {
+        endpoints.node_urls.clone_from(&args.own_node_urls);
     }
-    endpoints.gateway_url = args.gateway.clone().or(endpoints.gateway_url);
+    endpoints.gateway_url = args.gateway_url.clone().or(endpoints.gateway_url);
 
     let survey = endpoints.ask(&args.chain, sources, args.timeout).await?;
     let code = show(&survey, args)?;
@@ -47,7 +47,7 @@ pub(super) async fn run_instead_of(
     let Some(mut endpoints) = OwnEndpoints::fallback_for(target, &args.chain, sources) else {
         return Ok(None);
     };
-    endpoints.gateway_url.clone_from(&args.gateway);
+    endpoints.gateway_url.clone_from(&args.gateway_url);
 
     // Ignore a failure: the user did not ask for this fallback, so the caller reports the
     // registry's error instead.
@@ -80,7 +80,7 @@ fn show(survey: &MemberSurvey, args: &StatusArgs) -> anyhow::Result<ExitCode> {
     if args.output.json {
         let mut document = json!(survey);
         document["conditions"] = json!(conditions);
-        if args.check {
+        if args.should_fail_if_unhealthy {
             document["failed_checks"] = json!(faults);
         }
         output::print_json(&document)?;

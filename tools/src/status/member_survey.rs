@@ -76,9 +76,9 @@ impl MemberSurvey {
 /// Returns whether a node is a follower, or belongs to an owner.
 pub(crate) fn is_of_member(status: &NodeSelfStatus) -> bool {
     status
-        .view
+        .chain_view
         .as_ref()
-        .is_some_and(|view| view.is_follower || view.owner.is_some())
+        .is_some_and(|view| view.is_follower || view.node_owner.is_some())
 }
 
 fn conditions_of_node(node: &NodeAnswer) -> Vec<HealthCondition> {
@@ -92,7 +92,7 @@ fn conditions_of_node(node: &NodeAnswer) -> Vec<HealthCondition> {
 
     let mut found = conditions_of(status);
     for condition in &mut found {
-        condition.node.clone_from(&status.node_id);
+        condition.affected_node.clone_from(&status.node_id);
     }
     found
 }

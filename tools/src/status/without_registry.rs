@@ -82,12 +82,12 @@ async fn ask_gateway(
 ) -> Option<NodeSelfStatus> {
     let setting = |name| sources.get(Role::Client, name).map(|value| value.text);
     let endpoint = EndpointArgs {
-        rpc: String::new(),
+        rpc_url: String::new(),
         token: RpcTokenArgs {
             rpc_token_file: setting("RPC_TOKEN_FILE").map(Into::into),
         },
     };
-    let gateways = match (args.gateway.clone(), target) {
+    let gateways = match (args.gateway_url.clone(), target) {
         (Some(url), _) => vec![LocatedChain::Url { url }],
         (None, LocatedChain::Local(_)) => Vec::new(),
         (None, LocatedChain::Url { url: replicas }) => {

@@ -115,7 +115,7 @@ impl ReadyChain {
                 "\n{spares}. Spares sync in the background; `axolotl status` shows them.\n"
             ));
         }
-        match self.status.target_nodes {
+        match self.status.target_validators {
             1 => text.push_str("\nNote: the chain halts while its only validator is down. Four validators tolerate one failure.\n"),
             validators if validators <= self.status.quorum => text.push_str(&format!(
                 "\nNote: with {validators} validators, a failure halts the chain until the node restarts or the registry\n\

@@ -15,25 +15,42 @@ pub(crate) struct FromSnapshotArgs {
     pub(crate) from_snapshot: Option<PathBuf>,
     /// File whose first line is the password of the backup [default: BACKUP_PASSWORD_FILE, or a prompt].
     #[arg(
-        long,
+        long = "password-file",
         value_name = "FILE",
         requires = "from_snapshot",
         conflicts_with = "authority_key"
     )]
-    pub(crate) password_file: Option<PathBuf>,
+    #[arg(id = "password_file")]
+    pub(crate) backup_password_file: Option<PathBuf>,
     /// File with the authority key of the chain, unless the backup has it or AUTHORITY_COMMAND signs; KEY_PASSWORD_FILE decrypts it.
-    #[arg(long, value_name = "FILE", requires = "from_snapshot")]
-    pub(crate) authority_key: Option<PathBuf>,
+    #[arg(
+        long = "authority-key",
+        value_name = "FILE",
+        requires = "from_snapshot"
+    )]
+    #[arg(id = "authority_key")]
+    pub(crate) authority_key_file: Option<PathBuf>,
     /// Appointment of the authority key, if it is not the one in the genesis.
-    #[arg(long, value_name = "FILE", requires = "from_snapshot")]
-    pub(crate) appointment: Option<PathBuf>,
+    #[arg(long = "appointment", value_name = "FILE", requires = "from_snapshot")]
+    #[arg(id = "appointment")]
+    pub(crate) authority_appointment_file: Option<PathBuf>,
     /// JSON-RPC address of an old validator or gateway; repeat for each. The restart is refused while any of them
     /// responds.
-    #[arg(long, value_name = "URL", requires = "from_snapshot")]
-    pub(crate) old_node: Vec<String>,
+    #[arg(
+        id = "old_node",
+        long = "old-node",
+        value_name = "URL",
+        requires = "from_snapshot"
+    )]
+    pub(crate) old_node_rpc_urls: Vec<String>,
     /// Number of the new epoch. A second restart from one snapshot needs one above the last that the first reached.
-    #[arg(long, value_name = "N", requires = "from_snapshot")]
-    pub(crate) epoch: Option<u64>,
+    #[arg(
+        id = "epoch",
+        long = "epoch",
+        value_name = "N",
+        requires = "from_snapshot"
+    )]
+    pub(crate) new_epoch: Option<u64>,
     /// Accept the loss of all blocks after the snapshot.
     #[arg(long, requires = "from_snapshot")]
     pub(crate) accept_data_loss: bool,

@@ -59,15 +59,17 @@ pub struct UpArgs {
     #[command(flatten)]
     pub site: SiteArgs,
     /// Validators of a new chain, 1 to 10 [default: 4, or as many as in the snapshot]. Four tolerate one failure.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=10))]
-    nodes: Option<u8>,
+    #[arg(long = "nodes", value_name = "N", value_parser = clap::value_parser!(u8).range(1..=10))]
+    #[arg(id = "nodes")]
+    validator_count: Option<u8>,
     /// Spares: synced nodes that replace a validator at once, 0 to 16. Saved for later starts [default: SPARE_NODES, or 0].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(0..=i64::from(MAX_SPARES)))]
     spares: Option<u8>,
     /// Genesis template of a custom chain, from `axolotl genesis template`; without one, a new chain is a development
     /// chain.
-    #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", value_parser = value::optional_path())]
-    genesis: Option<PathBuf>,
+    #[arg(long = "genesis", env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", value_parser = value::optional_path())]
+    #[arg(id = "genesis")]
+    genesis_template_file: Option<PathBuf>,
     /// Chain ID of a new development chain, such as 31337 [default: DEV_CHAIN_ID, or 7777].
     #[arg(long, value_name = "ID", conflicts_with = "from_snapshot")]
     #[arg(value_parser = value::within("a chain ID", 1..=MAX_CHAIN_ID))]
@@ -84,13 +86,13 @@ pub struct UpArgs {
     silent: bool,
     /// JSON-RPC port for clients. With 0, gateway, registry and nodes get free ports, which --json reports. Saved for later starts.
     #[arg(
-        long,
+        long = "port",
         env = "GATEWAY_PORT",
         default_value_t = 8545,
         value_name = "PORT"
     )]
-    #[arg(value_parser = value::port())]
-    port: u16,
+    #[arg(id = "port", value_parser = value::port())]
+    gateway_port: u16,
     /// Port of the registry; 0 for a free one. Saved for later starts.
     #[arg(
         long,
@@ -104,8 +106,9 @@ pub struct UpArgs {
     #[arg(long, env = "MIN_NODES", hide = true)]
     min_nodes: Option<String>,
     /// Startup timeout. A template above 2 MiB adds 4 s for each MiB.
-    #[arg(long, default_value = "60s", value_parser = axolotl_client::options::parse_duration, value_name = "TIME")]
-    timeout: Duration,
+    #[arg(long = "timeout", default_value = "60s", value_parser = axolotl_client::options::parse_duration, value_name = "TIME")]
+    #[arg(id = "timeout")]
+    startup_timeout: Duration,
     #[command(flatten)]
     liveness: LivenessArgs,
     #[command(flatten)]
@@ -113,14 +116,14 @@ pub struct UpArgs {
     #[command(flatten)]
     colour: ColourArgs,
     #[command(flatten)]
-    pub(crate) restart: FromSnapshotArgs,
+    pub(crate) snapshot_restart: FromSnapshotArgs,
 }
 
 impl UpArgs {
     /// Returns whether the chain is to be restarted from a snapshot, which
     /// [`restore`](crate::restore::from_snapshot) carries out.
     pub fn restarts(&self) -> bool {
-        self.restart.from_snapshot.is_some()
+        self.snapshot_restart.from_snapshot.is_some()
     }
 }
 

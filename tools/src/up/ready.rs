@@ -118,7 +118,7 @@ pub(super) async fn wait(
             } else {
                 has_target_nodes(status, |_| false)
             };
-            if has_enough_nodes && status.consensus_possible {
+            if has_enough_nodes && status.is_consensus_possible {
                 let address = services.gateway.service_address;
                 let gateway = GatewayStatus::current(address, CALL_TIMEOUT).await?;
                 if gateway.is_ready() {
@@ -181,7 +181,7 @@ async fn revive(
     status: &StatusResponse,
     revived: &mut BTreeSet<NodeId>,
 ) {
-    if status.consensus_possible {
+    if status.is_consensus_possible {
         return;
     }
 
@@ -219,13 +219,13 @@ fn print_warnings(home: &ChainHome, status: &StatusResponse, gateway: &GatewaySt
 pub(super) async fn await_archiver(registry: &RegistryClient, shown: &StatusResponse) {
     let failure = async {
         let mut archive = shown.backup_archive.clone()?;
-        while archive.newest_restorable_height.is_none() && archive.failure.is_none() {
+        while archive.newest_restorable_height.is_none() && archive.current_error.is_none() {
             sleep(POLL_INTERVAL).await;
             if let Ok(status) = registry.status().await {
                 archive = status.backup_archive?;
             }
         }
-        archive.failure
+        archive.current_error
     };
 
     let is_already_reported = shown
@@ -302,7 +302,7 @@ fn timeout_text(
         home.path().display()
     ));
     if let Some(halted) =
-        status.filter(|status| status.chain_id.is_some() && !status.consensus_possible)
+        status.filter(|status| status.chain_id.is_some() && !status.is_consensus_possible)
     {
         lines.push(format!(
             "The chain is halted: {}.",

@@ -116,13 +116,13 @@ fn settings_in_effect(
 ) -> SavedSettings {
     let [registry, gateway] = [registry, gateway]
         .map(|launch| SettingSources::new(catalogue.clone(), launch.environment.clone()));
-    let default_min_nodes = default_min_nodes(description.nodes);
+    let default_min_nodes = default_min_nodes(description.initial_validator_count);
 
     SavedSettings::new(catalogue, |role| {
         let mut values = match role {
             settings::Role::Gateway => gateway.values_for(role),
             settings::Role::Launcher => [
-                ("GATEWAY_PORT", description.port),
+                ("GATEWAY_PORT", description.gateway_port),
                 ("REGISTRY_PORT", description.registry_port),
             ]
             .into_iter()
@@ -262,18 +262,18 @@ fn registry_launch(
     for (name, value) in implied_registry_settings(
         home,
         &args.role_settings,
-        description.nodes,
+        description.initial_validator_count,
         description.registry_port,
     )? {
         launch.set_variable(name, value);
     }
-    launch.set_variable("GATEWAY_PORT", description.port.to_string());
+    launch.set_variable("GATEWAY_PORT", description.gateway_port.to_string());
 
     // Without a setting, use the number of spares that an earlier start saved.
     let configured_spares = args
         .role_settings
         .text(settings::Role::Registry, "SPARE_NODES");
-    if let (None, Some(spares)) = (configured_spares, description.spares) {
+    if let (None, Some(spares)) = (configured_spares, description.requested_spare_count) {
         launch.set_variable("SPARE_NODES", spares.to_string());
     }
 
@@ -296,7 +296,7 @@ fn gateway_launch(
         Some(running) => running.service_address,
         None => SocketAddr::new(host(args, ProcessRole::Registry), description.registry_port),
     };
-    launch.set_variable("GATEWAY_PORT", description.port.to_string());
+    launch.set_variable("GATEWAY_PORT", description.gateway_port.to_string());
     launch.set_variable("GATEWAY_DATA_DIR", home.join("gateway"));
     launch.set_variable("REGISTRY_URL", format!("http://{registry}"));
     Ok(launch)

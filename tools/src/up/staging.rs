@@ -124,10 +124,12 @@ impl StagingDir {
     pub(crate) fn publish(&self, home: &ChainHome, args: &StartupOptions) -> anyhow::Result<()> {
         if let Some(signed) = self.staged_restart_record()? {
             home.write_description(&Description {
-                nodes: signed.record.members.len(),
-                spares: args.spare_count.or_else(|| home.description()?.spares),
+                initial_validator_count: signed.record.members.len(),
+                requested_spare_count: args
+                    .spare_count
+                    .or_else(|| home.description()?.requested_spare_count),
                 registry_port: args.registry_port,
-                port: args.gateway_port,
+                gateway_port: args.gateway_port,
                 detached: args.is_detached,
             })?;
         }

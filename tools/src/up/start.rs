@@ -113,17 +113,17 @@ pub(super) async fn start(
     )?;
 
     let mut description = Description {
-        nodes: existing_validators
+        initial_validator_count: existing_validators
             .or(requested_validators)
             .unwrap_or(DEFAULT_NODES),
-        spares: args
-            .spare_count
-            .or(saved_description.as_ref().and_then(|saved| saved.spares)),
+        requested_spare_count: args.spare_count.or(saved_description
+            .as_ref()
+            .and_then(|saved| saved.requested_spare_count)),
         // A running service keeps its port, even if the settings name another.
         registry_port: registry.map_or(args.registry_port, |registry| {
             registry.service_address.port()
         }),
-        port: gateway.map_or(args.gateway_port, |gateway| gateway.service_address.port()),
+        gateway_port: gateway.map_or(args.gateway_port, |gateway| gateway.service_address.port()),
         detached: args.is_detached,
     };
     let was_detached = saved_description
@@ -173,7 +173,7 @@ pub(super) async fn start(
             (0, Some(_)) => format!("Starting the chain in {path} …"),
             (0, None) => format!(
                 "Starting a new chain of {} validators in {path} …",
-                description.nodes
+                description.initial_validator_count
             ),
             (nodes, _) => {
                 format!("Starting the registry; {nodes} nodes are already running …")

@@ -277,7 +277,7 @@ pub(super) fn check_default_home_is_intended(
             .any(|entry| entry.variable_name == name && entry.value != port.to_string())
     };
     let has_other_ports = home.description().is_some_and(|saved| {
-        differs("GATEWAY_PORT", saved.port) || differs("REGISTRY_PORT", saved.registry_port)
+        differs("GATEWAY_PORT", saved.gateway_port) || differs("REGISTRY_PORT", saved.registry_port)
     });
     ensure!(
         !(wipe && has_other_ports),

@@ -41,7 +41,7 @@ pub(super) struct SubscriptionPublisher<'a, S: EventSource> {
     source: &'a S,
     subscriber: &'a Subscriber,
     feed: &'a NotificationFeed,
-    budget: &'a Arc<AnswerBudget>,
+    notification_budget: &'a Arc<AnswerBudget>,
     max_lag_blocks: u64,
     subscriptions: Vec<Subscription>,
     /// Held only while a subscription needs it, like `pool_transactions`, because the gateway polls
@@ -49,9 +49,9 @@ pub(super) struct SubscriptionPublisher<'a, S: EventSource> {
     head_changes: Option<BoxStream<'static, ()>>,
     pool_transactions: Option<Receiver<S::Transaction>>,
     /// The height of the head at the last check. A lower head means that blocks were lost.
-    last_seen_height: u64,
+    last_seen_head_height: u64,
     /// When blocks are read next, regardless of new heads.
-    next_read_at: Option<Instant>,
+    next_block_read_at: Option<Instant>,
     consecutive_refusals: u32,
     was_syncing: bool,
     sync_checked_at: Instant,
@@ -87,13 +87,13 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
             source,
             subscriber,
             feed,
-            budget,
+            notification_budget: budget,
             max_lag_blocks: max_lag,
             subscriptions: Vec::new(),
             head_changes: None,
             pool_transactions: None,
-            last_seen_height: 0,
-            next_read_at: None,
+            last_seen_head_height: 0,
+            next_block_read_at: None,
             consecutive_refusals: 0,
             was_syncing: false,
             sync_checked_at: Instant::now(),
@@ -118,7 +118,7 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
 
             // Read at once: blocks may have arrived since the call, or the client may resume from
             // an earlier block.
-            self.next_read_at = Some(Instant::now());
+            self.next_block_read_at = Some(Instant::now());
         }
         self.subscriptions
             .retain(|subscription| self.subscriber.has(subscription.id));
@@ -126,8 +126,8 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
         // Follow the head and the pool only while a subscription needs them.
         if self.subscriptions.iter().all(is_pool_subscription) {
             self.head_changes = None;
-            self.next_read_at = None;
-            self.last_seen_height = 0;
+            self.next_block_read_at = None;
+            self.last_seen_head_height = 0;
         } else if self.head_changes.is_none() {
             self.head_changes = Some(self.source.head_changes().fuse().boxed());
         }
@@ -145,7 +145,7 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
         let next_sync_check = self.sync_checked_at + SYNC_CHECK_INTERVAL;
 
         let blocks = async {
-            let Some(next_read_at) = self.next_read_at else {
+            let Some(next_read_at) = self.next_block_read_at else {
                 return self.head_changes.as_mut()?.next().await;
             };
             sleep_until(next_read_at).await;
@@ -183,7 +183,7 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
     /// Ends the connection if the head has moved back, or if the client lags too far.
     fn next_block(&mut self) -> Result<Option<u64>, WebSocketCloseReason> {
         let head = self.source.head().height();
-        let previous_head = std::mem::replace(&mut self.last_seen_height, head);
+        let previous_head = std::mem::replace(&mut self.last_seen_head_height, head);
         if head < previous_head {
             let reason = format!("blocks were lost: the chain continues from block {head}");
             return Err(WebSocketCloseReason::new(CloseCode::Restart, reason));
@@ -211,7 +211,7 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
         &mut self,
         out: &mut (impl AsyncWrite + Unpin),
     ) -> Result<(), WriterStopReason> {
-        self.next_read_at = None;
+        self.next_block_read_at = None;
 
         while let Some(height) = self.next_block()? {
             for subscription in &mut self.subscriptions {
@@ -223,7 +223,7 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
                 if self.subscriber.has(subscription.id) {
                     match self
                         .feed
-                        .frames(self.source, subscription, self.budget)
+                        .frames(self.source, subscription, self.notification_budget)
                         .await
                     {
                         Ok(frames) => write(&frames, out).await?,
@@ -233,7 +233,7 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
 
                 self.consecutive_refusals = 0;
                 subscription.next_height = height + 1;
-                subscription.after_log_index = None;
+                subscription.last_delivered_log_index = None;
             }
             out.flush().await?;
         }
@@ -249,7 +249,7 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
             }
         }
 
-        self.next_read_at = Some(Instant::now() + RETRY_INTERVAL);
+        self.next_block_read_at = Some(Instant::now() + RETRY_INTERVAL);
         Ok(())
     }
 
@@ -276,8 +276,10 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
         );
         for subscription in &self.subscriptions {
             if is_sync_subscription(subscription) {
-                let mut frames =
-                    NotificationEncoder::new(subscription.id, AnswerBuffer::reply(self.budget));
+                let mut frames = NotificationEncoder::new(
+                    subscription.id,
+                    AnswerBuffer::reply(self.notification_budget),
+                );
                 frames.push(&state)?;
                 write(&frames.into_parts(), out).await?;
             }
@@ -303,8 +305,10 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
 
             for subscription in &self.subscriptions {
                 if let SubscriptionTopic::Transactions { full } = subscription.topic {
-                    let mut frames =
-                        NotificationEncoder::new(subscription.id, AnswerBuffer::reply(self.budget));
+                    let mut frames = NotificationEncoder::new(
+                        subscription.id,
+                        AnswerBuffer::reply(self.notification_budget),
+                    );
                     S::notify_transaction(&tx, full, &mut frames)?;
                     write(&frames.into_parts(), out).await?;
                     notification_count += 1;

@@ -14,8 +14,8 @@ fn a_transaction_gets_a_span_for_each_stage_from_rpc_to_commit() {
     spans.pooled(transaction);
     let executed = Instant::now();
     let mut times = BlockTimes {
-        started_at: began,
-        executed_at: executed,
+        build_or_execution_started_at: began,
+        execution_ended_at: executed,
         is_built_locally: true,
     };
     spans.committed([transaction], Some(times), began);

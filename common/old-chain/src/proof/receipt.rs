@@ -14,7 +14,7 @@ use super::{ActualTransactionPosition, ProofFault, encode_typed, transaction::Pr
 struct ReceiptFields {
     transaction_hash: B256,
     #[serde(rename = "type")]
-    kind: Option<U8>,
+    tx_type: Option<U8>,
     status: Option<U64>,
     /// The state root after the transaction, which receipts had in place of a status before
     /// Byzantium.
@@ -63,7 +63,7 @@ impl ReceiptFields {
         position: ActualTransactionPosition,
     ) -> Result<(), ProofFault> {
         position.require("transactionHash", self.transaction_hash == tx.hash)?;
-        position.compare("type", self.kind, U8::from(tx.tx_type))?;
+        position.compare("type", self.tx_type, U8::from(tx.tx_type))?;
         position.compare("from", self.from, tx.from)?;
 
         // Early releases of Besu have neither `from` nor `to`.
@@ -117,7 +117,7 @@ pub(super) fn check_all(
             transaction_index: index,
             ..first_position
         };
-        if tx.is_private {
+        if tx.is_goquorum_private {
             has_dropped_logs |= make_public(json);
         }
         let receipt = ReceiptFields::deserialize(&*json)?;

@@ -24,7 +24,7 @@ struct TransactionFields {
     hash: B256,
     from: Address,
     #[serde(rename = "type")]
-    kind: Option<U8>,
+    tx_type: Option<U8>,
     chain_id: Option<U256>,
     nonce: U64,
     gas: U64,
@@ -46,7 +46,7 @@ struct TransactionFields {
 
 impl TransactionFields {
     fn kind(&self) -> u8 {
-        self.kind.unwrap_or_default().to()
+        self.tx_type.unwrap_or_default().to()
     }
 
     fn v(&self) -> U256 {
@@ -149,7 +149,7 @@ pub(super) struct ProvenTransaction {
     pub(super) nonce: u64,
     pub(super) effective_gas_price: U256,
     /// Whether it is a private transaction of GoQuorum.
-    pub(super) is_private: bool,
+    pub(super) is_goquorum_private: bool,
 }
 
 impl ProvenTransaction {
@@ -181,7 +181,7 @@ impl ProvenTransaction {
             to: fields.to,
             nonce: fields.nonce.to(),
             effective_gas_price,
-            is_private,
+            is_goquorum_private: is_private,
         })
     }
 }

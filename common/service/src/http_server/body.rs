@@ -47,7 +47,7 @@ impl AsRef<[u8]> for BudgetedBody {
 pub struct PartialBody {
     body: BudgetedBody,
     /// The free bytes plus the bytes that the body's permits cover.
-    covered_bytes: usize,
+    budget_covered_bytes: usize,
     /// Set once the body draws on the budget, which lets other bodies evict its connection.
     reading_guard: Option<BodyReadGuard>,
 }
@@ -147,7 +147,7 @@ impl BodyBudget {
     pub fn begin(&self) -> PartialBody {
         PartialBody {
             body: BudgetedBody::default(),
-            covered_bytes: self.exempt_bytes_per_body,
+            budget_covered_bytes: self.exempt_bytes_per_body,
             reading_guard: None,
         }
     }
@@ -168,16 +168,16 @@ impl BodyBudget {
             return Err(BodyError::TooLarge { max_bytes });
         }
 
-        if length > arriving.covered_bytes {
+        if length > arriving.budget_covered_bytes {
             if arriving.reading_guard.is_none() {
                 arriving.reading_guard = connection.map(Connection::reading_body);
             }
 
             // The buffer may grow to twice its contents, so twice the length is charged.
-            let missing_bytes = 2 * length - arriving.covered_bytes;
+            let missing_bytes = 2 * length - arriving.budget_covered_bytes;
             let permit = self.reserve(missing_bytes, connection).await?;
             arriving.body._permits.push(permit);
-            arriving.covered_bytes = 2 * length;
+            arriving.budget_covered_bytes = 2 * length;
         }
 
         arriving.body.bytes.extend_from_slice(data);

@@ -82,7 +82,7 @@ impl fmt::Debug for UpgradedSessionTask {
 struct ConnectionSlot {
     peer_address: IpAddr,
     /// Number of complete requests being answered, and of open streams.
-    busy_count: AtomicU32,
+    active_request_and_stream_count: AtomicU32,
     is_trusted: AtomicBool,
     /// When the connection was opened or last ceased to be busy, in milliseconds since the table
     /// was created.
@@ -94,12 +94,12 @@ struct ConnectionSlot {
     /// The task to run once the connection has been upgraded from HTTP.
     upgraded_session: Mutex<Option<UpgradedSessionTask>>,
     /// Cancelled when the connection is evicted, which makes its task close it.
-    evicted: CancellationToken,
+    eviction_signal: CancellationToken,
 }
 
 impl ConnectionSlot {
     fn is_idle(&self) -> bool {
-        self.busy_count.load(Ordering::Relaxed) == 0
+        self.active_request_and_stream_count.load(Ordering::Relaxed) == 0
     }
 
     fn is_trusted(&self) -> bool {
@@ -166,13 +166,13 @@ impl ConnectionTable {
         open.next_slot_id += 1;
         let slot = Arc::new(ConnectionSlot {
             peer_address: address,
-            busy_count: AtomicU32::new(0),
+            active_request_and_stream_count: AtomicU32::new(0),
             is_trusted: AtomicBool::new(false),
             last_active_at_ms: AtomicU64::new(self.now_ms()),
             reading_body_since_ms: AtomicU64::new(0),
             write_stall: Arc::new(WriteStall::new()),
             upgraded_session: Mutex::new(None),
-            evicted: CancellationToken::new(),
+            eviction_signal: CancellationToken::new(),
         });
         open.slots.insert(slot_id, Arc::clone(&slot));
 
@@ -231,7 +231,9 @@ impl ConnectionTable {
     /// Closes all connections. Returns how many there were.
     pub(super) fn close_all(&self) -> usize {
         let slots = std::mem::take(&mut self.open_slots.lock().slots);
-        slots.values().for_each(|slot| slot.evicted.cancel());
+        slots
+            .values()
+            .for_each(|slot| slot.eviction_signal.cancel());
         slots.len()
     }
 
@@ -273,7 +275,7 @@ impl ConnectionTable {
 
         match highest.and_then(|(_, slot_id)| open.slots.remove(&slot_id)) {
             Some(slot) => {
-                slot.evicted.cancel();
+                slot.eviction_signal.cancel();
                 true
             }
             None => false,
@@ -300,7 +302,7 @@ impl ConnectionPermit {
 
     /// Resolves when the connection has been evicted and must be closed.
     pub(super) async fn evicted(&self) {
-        self.connection.slot.evicted.cancelled().await;
+        self.connection.slot.eviction_signal.cancelled().await;
     }
 }
 
@@ -325,7 +327,9 @@ pub struct Connection {
 impl Connection {
     /// Marks the connection busy until the guard is dropped. Busy connections are evicted last.
     pub fn busy(&self) -> BusyConnectionGuard {
-        self.slot.busy_count.fetch_add(1, Ordering::Relaxed);
+        self.slot
+            .active_request_and_stream_count
+            .fetch_add(1, Ordering::Relaxed);
         BusyConnectionGuard(self.clone())
     }
 
@@ -399,7 +403,8 @@ impl Drop for BusyConnectionGuard {
         let Connection { table, slot } = &self.0;
         slot.last_active_at_ms
             .store(table.now_ms(), Ordering::Relaxed);
-        slot.busy_count.fetch_sub(1, Ordering::Relaxed);
+        slot.active_request_and_stream_count
+            .fetch_sub(1, Ordering::Relaxed);
     }
 }
 

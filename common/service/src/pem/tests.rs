@@ -6,7 +6,7 @@ use crate::tls::tests::Authority;
 /// Returns the certificates of a text in which none is skipped.
 fn read(text: &str) -> Vec<CertificateDer<'static>> {
     let bundle = CertificateBundle::parse(text);
-    assert_eq!(bundle.skipped, [], "{text}");
+    assert_eq!(bundle.skipped_certificates, [], "{text}");
     bundle.certificates
 }
 
@@ -65,7 +65,7 @@ fn a_flawed_certificate_is_skipped_with_its_line_and_its_neighbours_are_read() {
 
         let line = lines.len() + 1;
         assert_eq!(
-            bundle.skipped,
+            bundle.skipped_certificates,
             [SkippedCertificate { line, flaw }],
             "{flawed}"
         );
@@ -88,7 +88,7 @@ fn a_utf_16_certificate_before_or_after_a_utf_8_one_is_skipped_and_reported() {
             line: pem.lines().count() + 1,
             flaw: PemFlaw::OtherEncoding,
         };
-        assert_eq!(bundle.skipped, [skipped]);
+        assert_eq!(bundle.skipped_certificates, [skipped]);
         assert_eq!(bundle.certificates.len(), 1);
     }
 }

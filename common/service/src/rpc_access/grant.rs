@@ -21,7 +21,7 @@ pub struct AccessGrant {
     credential: Option<Arc<RevocableCredential>>,
     jwt_rights: Option<Arc<JwtClaimedRights>>,
     /// Where denied calls are reported, and the caller's address.
-    refusal_reporting: Option<(RefusalRecorder, Option<IpAddr>)>,
+    refusal_recorder_and_caller: Option<(RefusalRecorder, Option<IpAddr>)>,
 }
 
 /// The current state of a token in a token file, or of a key in an issuer's key file.
@@ -73,7 +73,7 @@ impl AccessGrant {
     /// Returns the grant for one request, whose denied calls are reported to `refusals`.
     pub(super) fn used_from(self, address: Option<IpAddr>, refusals: &RefusalRecorder) -> Self {
         Self {
-            refusal_reporting: Some((refusals.clone(), address)),
+            refusal_recorder_and_caller: Some((refusals.clone(), address)),
             ..self
         }
     }
@@ -135,7 +135,7 @@ impl AccessGrant {
             counter.inc();
         }
 
-        if !is_allowed && let Some((refusals, address)) = &self.refusal_reporting {
+        if !is_allowed && let Some((refusals, address)) = &self.refusal_recorder_and_caller {
             let requester = Requester {
                 address: *address,
                 token_name: token.map(|token| token.name.as_str()),

@@ -76,10 +76,10 @@ struct Claims {
 struct JwtIssuerInner {
     /// `None` if the keys cannot be reloaded, as with a pipe.
     key_file_path: Option<PathBuf>,
-    initial_file_content: String,
+    initial_key_file_content: String,
     expected_claims: ExpectedClaims,
     /// Each key with a grant that all of its tokens share. Revoking that grant revokes the tokens.
-    keys: RwLock<Vec<(IssuerKey, AccessGrant)>>,
+    keys_with_grants: RwLock<Vec<(IssuerKey, AccessGrant)>>,
     use_log_throttle: Mutex<KeyedLogThrottle<(String, Option<IpAddr>)>>,
 }
 
@@ -116,9 +116,9 @@ impl JwtIssuer {
         provider::install();
         let issuer = Self(Arc::new(JwtIssuerInner {
             key_file_path: path,
-            initial_file_content: content.clone(),
+            initial_key_file_content: content.clone(),
             expected_claims: expected,
-            keys: RwLock::default(),
+            keys_with_grants: RwLock::default(),
             use_log_throttle: Mutex::new(KeyedLogThrottle::new(USE_LOG_PERIOD, MAX_USE_LOG_LINES)),
         }));
         issuer.apply(Ok(content))?;
@@ -138,7 +138,7 @@ impl JwtIssuer {
                 tracing::warn!(%file, "the issuer's key file: {fault}; its tokens are refused, and a restart would fail");
             }
         };
-        reloading::follow(path, &self.0.initial_file_content, apply).await;
+        reloading::follow(path, &self.0.initial_key_file_content, apply).await;
     }
 
     fn parse_keys(&self, content: &str) -> Result<Vec<IssuerKey>, KeyFileFault> {
@@ -158,7 +158,7 @@ impl JwtIssuer {
             .map_err(KeyFileFault::from)
             .and_then(|content| self.parse_keys(&content));
 
-        let mut current = self.0.keys.write();
+        let mut current = self.0.keys_with_grants.write();
         let mut previous = std::mem::take(&mut *current);
         for key in parsed.iter().flatten() {
             // An unchanged key keeps its grant, so that the streams of its tokens stay open.
@@ -200,7 +200,7 @@ impl JwtIssuer {
         }
         let header = jsonwebtoken::decode_header(token).map_err(|_| Unauthorized::Wrong)?;
 
-        let keys = self.0.keys.read();
+        let keys = self.0.keys_with_grants.read();
         if keys.is_empty() {
             return Err(Unauthorized::NoIssuerKeys);
         }

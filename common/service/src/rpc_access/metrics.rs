@@ -26,7 +26,7 @@ fn labels(name: &str) -> [CallLabels; 2] {
 #[derive(Debug, Default)]
 pub struct TokenMetrics {
     calls: Family<CallLabels, Counter>,
-    pub(super) is_file_valid: Gauge,
+    pub(super) is_token_file_valid: Gauge,
 }
 
 impl TokenMetrics {
@@ -61,7 +61,7 @@ impl TokenMetrics {
             "axolotl_rpc_token_file_valid",
             &[],
             "0 while the token file is unreadable, empty or has an invalid line, else 1; absent without one",
-            self.is_file_valid.clone(),
+            self.is_token_file_valid.clone(),
         );
     }
 }

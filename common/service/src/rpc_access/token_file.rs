@@ -291,7 +291,7 @@ impl TokenFile {
         }
 
         metrics
-            .is_file_valid
+            .is_token_file_valid
             .set(i64::from(list.first_fault.is_none()));
         list.first_fault.map_or(Ok(()), Err)
     }

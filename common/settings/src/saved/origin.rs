@@ -27,15 +27,15 @@ const CONTAINER_NETWORK_SETTINGS: [&str; 4] =
 #[derive(Clone, Default)]
 pub struct SettingsOrigin {
     /// The launcher's file. A launcher of an earlier release writes none.
-    plan_file: Option<PathBuf>,
+    launcher_plan_file: Option<PathBuf>,
     /// The registry's own sources.
-    registry_sources: Arc<SettingSources>,
+    registry_setting_sources: Arc<SettingSources>,
 }
 
 impl fmt::Debug for SettingsOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SettingsOrigin")
-            .field("plan", &self.plan_file)
+            .field("plan", &self.launcher_plan_file)
             .finish_non_exhaustive()
     }
 }
@@ -58,8 +58,8 @@ impl SettingsOrigin {
             is_from_up.then_some(data_dir)
         };
         Self {
-            plan_file: directory.map(|directory| directory.join(PLAN_FILE)),
-            registry_sources: Arc::new(sources.clone()),
+            launcher_plan_file: directory.map(|directory| directory.join(PLAN_FILE)),
+            registry_setting_sources: Arc::new(sources.clone()),
         }
     }
 
@@ -67,8 +67,8 @@ impl SettingsOrigin {
     pub fn of_stopped_registry(registry_data_dir: &Path) -> Option<Self> {
         let file = registry_data_dir.join(PLAN_FILE);
         file.is_file().then(|| Self {
-            plan_file: Some(file),
-            registry_sources: Arc::default(),
+            launcher_plan_file: Some(file),
+            registry_setting_sources: Arc::default(),
         })
     }
 
@@ -77,7 +77,7 @@ impl SettingsOrigin {
     pub fn remove_stale(&self, data_dir: &Path) {
         let file = data_dir.join(PLAN_FILE);
         // Remove the file only if it parses as a plan: a user's own file may have the same name.
-        if self.plan_file.is_none() && file.is_file() && read_plan(&file).is_ok() {
+        if self.launcher_plan_file.is_none() && file.is_file() && read_plan(&file).is_ok() {
             let _ = fs::remove_file(file);
         }
     }
@@ -87,7 +87,11 @@ impl SettingsOrigin {
     /// # Errors
     /// When the launcher's file is damaged or unreadable.
     pub fn read(&self) -> io::Result<SavedSettings> {
-        let saved = match self.plan_file.as_deref().filter(|file| file.is_file()) {
+        let saved = match self
+            .launcher_plan_file
+            .as_deref()
+            .filter(|file| file.is_file())
+        {
             Some(file) => read_plan(file).map_err(|error| {
                 let remedy = "`axolotl up` or `docker compose up` writes it again";
                 io::Error::new(
@@ -95,7 +99,7 @@ impl SettingsOrigin {
                     format!("{}: {error}; {remedy}", file.display()),
                 )
             })?,
-            None => without_launcher(&self.registry_sources).located_here(),
+            None => without_launcher(&self.registry_setting_sources).located_here(),
         };
         Ok(saved.with_files())
     }
@@ -135,7 +139,7 @@ fn without_launcher(sources: &SettingSources) -> SavedSettings {
             || file
                 .entries
                 .iter()
-                .any(|entry| entry.role_table == Some(Role::Gateway))
+                .any(|entry| entry.enclosing_role_table == Some(Role::Gateway))
     });
     let is_complete = gateway_unit.is_some() || is_config_shared;
 

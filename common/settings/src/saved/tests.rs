@@ -78,7 +78,7 @@ fn a_registry_saves_the_settings_left_by_axolotl_up_only_if_that_command_started
         let saved = origin.read().unwrap();
         assert!(saved.is_complete());
         assert_eq!(gateway_token(&saved).unwrap(), token.as_bytes());
-        assert_eq!(saved.files.len(), 1);
+        assert_eq!(saved.hex_content_by_path.len(), 1);
         assert!(!format!("{saved:?}").contains(&hex::encode(token)));
         assert_eq!(
             SettingsOrigin::of_stopped_registry(&data)

@@ -15,7 +15,7 @@ fn seat(number: u8) -> ValidatorView {
         public_key: KeyPair::from_seed(&[number; 32]).public(),
         owner: format!("org{number}").parse().ok(),
         is_reachable: true,
-        voting: Some(true),
+        has_voted_recently: Some(true),
     }
 }
 
@@ -24,7 +24,7 @@ fn registered(number: u8, role: Role) -> OwnNodeView {
         node_id: NodeId::numbered(number.into()),
         role,
         state: NodeState::Healthy,
-        voting: role == Role::Validator,
+        is_voting: role == Role::Validator,
         is_disk_full: false,
         state_explanation: None,
     }
@@ -33,19 +33,19 @@ fn registered(number: u8, role: Role) -> OwnNodeView {
 /// Returns node5, the healthy spare of org1, which is one of four owners.
 fn spare() -> NodeObservations {
     let registry = RegistryView {
-        height: HEAD,
-        owner: seat(1).owner,
-        spare_count: 1,
-        nodes: vec![registered(1, Role::Validator), registered(5, Role::Standby)],
+        highest_reported_height: HEAD,
+        reporting_node_owner: seat(1).owner,
+        owner_ready_spare_count: 1,
+        own_nodes: vec![registered(1, Role::Validator), registered(5, Role::Standby)],
         ..RegistryView::default()
     };
     NodeObservations {
-        label: Some(NodeId::numbered(5)),
-        view: ChainView {
-            owner: seat(1).owner,
+        node_id: Some(NodeId::numbered(5)),
+        chain_view: ChainView {
+            node_owner: seat(1).owner,
             quorum: 3,
             validators: (1..=4).map(seat).collect(),
-            registry: Some(registry),
+            registry_view: Some(registry),
             ..ChainView::default()
         },
         ..NodeObservations::default()
@@ -55,23 +55,23 @@ fn spare() -> NodeObservations {
 /// Returns node1, the healthy validator of org1.
 fn validator() -> NodeObservations {
     NodeObservations {
-        label: Some(NodeId::numbered(1)),
+        node_id: Some(NodeId::numbered(1)),
         seat: Some(seat(1)),
         ..spare()
     }
 }
 
 fn registry(node: &mut NodeObservations) -> &mut RegistryView {
-    node.view.registry.as_mut().unwrap()
+    node.chain_view.registry_view.as_mut().unwrap()
 }
 
 fn lose_registry(node: &mut NodeObservations) {
-    node.view.registry = None;
-    node.registry_failure = Some("timed out".to_owned());
+    node.chain_view.registry_view = None;
+    node.registry_call_error = Some("timed out".to_owned());
 }
 
 fn stall(node: &mut NodeObservations) {
-    node.stall = Some(ChainHalt {
+    node.chain_halt = Some(ChainHalt {
         last_block_height: HEAD,
         seconds_without_block: 20,
         advice: None,
@@ -80,11 +80,11 @@ fn stall(node: &mut NodeObservations) {
 
 /// Leaves the node with the first `reached` validators, and without blocks.
 fn reach_only(node: &mut NodeObservations, reached: usize) {
-    for seat in &mut node.view.validators[reached..] {
+    for seat in &mut node.chain_view.validators[reached..] {
         seat.is_reachable = false;
-        seat.voting = None;
+        seat.has_voted_recently = None;
     }
-    node.unready = Some(Unready::ValidatorsMissing {
+    node.unready_reason = Some(Unready::ValidatorsMissing {
         reached,
         validators: 4,
         quorum: 3,
@@ -93,15 +93,15 @@ fn reach_only(node: &mut NodeObservations, reached: usize) {
 }
 
 fn propose(node: &mut NodeObservations, awaited: u8) {
-    node.view.awaited_owners = Vec::from_iter(seat(awaited).owner);
-    node.view.proposal = Some(GovernanceProposalStatus {
+    node.chain_view.awaited_owners = Vec::from_iter(seat(awaited).owner);
+    node.chain_view.governance_proposal = Some(GovernanceProposalStatus {
         epoch: Epoch(2),
         predecessor_epoch: Epoch(1),
         record_hash: Hash([1; 32]),
         change_description: "set gas-limit=30000000".to_owned(),
         state: GovernanceProposalState::Proposed,
         approved_by: Vec::new(),
-        waits_for: None,
+        waiting_reason: None,
     });
 }
 
@@ -140,9 +140,9 @@ fn non_voting_validators_are_reported_if_one_more_loss_would_block_governance_de
         [(4, 1, "member_silent"), (7, 1, ""), (7, 2, "member_silent")]
     {
         let fall_silent = |node: &mut NodeObservations| {
-            node.view.validators = (1..=owner_count).map(seat).collect();
-            for silent in &mut node.view.validators[1..=silent_count] {
-                silent.voting = Some(false);
+            node.chain_view.validators = (1..=owner_count).map(seat).collect();
+            for silent in &mut node.chain_view.validators[1..=silent_count] {
+                silent.has_voted_recently = Some(false);
             }
         };
         assert_codes(fall_silent, expected, expected);
@@ -164,14 +164,14 @@ fn a_halted_chain_is_distinguished_from_a_node_that_is_cut_off() {
 
     let chain_goes_on = |node: &mut NodeObservations| {
         reach_only(node, 2);
-        registry(node).height = HEAD.next();
+        registry(node).highest_reported_height = HEAD.next();
     };
     let not_voting = "seat_not_voting (validators_missing)";
     assert_codes(chain_goes_on, not_voting, "validators_missing");
 
     let gets_no_blocks = |node: &mut NodeObservations| {
         stall(node);
-        registry(node).height = HEAD.next();
+        registry(node).highest_reported_height = HEAD.next();
     };
     assert_codes(gets_no_blocks, "seat_not_voting (behind)", "behind");
 }
@@ -192,12 +192,12 @@ fn an_isolated_node_reports_its_own_lost_connections_and_no_chain_halt() {
 #[test]
 fn a_validators_missing_votes_are_reported_with_or_without_the_registry() {
     let registry_misses_votes =
-        |node: &mut NodeObservations| registry(node).nodes[0].voting = false;
+        |node: &mut NodeObservations| registry(node).own_nodes[0].is_voting = false;
     assert_codes(registry_misses_votes, "seat_not_voting", "validator_silent");
 
     let spare_misses_votes = |node: &mut NodeObservations| {
         lose_registry(node);
-        node.view.validators[0].voting = Some(false);
+        node.chain_view.validators[0].has_voted_recently = Some(false);
     };
     assert_eq!(
         codes(spare(), spare_misses_votes),
@@ -214,7 +214,7 @@ fn a_validators_missing_votes_are_reported_with_or_without_the_registry() {
 #[test]
 fn the_health_check_fails_unless_a_standby_node_could_replace_the_validator() {
     assert_codes(
-        |node| registry(node).spare_count = 0,
+        |node| registry(node).owner_ready_spare_count = 0,
         "no_spare",
         "(no_spare)",
     );
@@ -230,21 +230,21 @@ fn the_health_check_fails_unless_a_standby_node_could_replace_the_validator() {
     );
 
     let unendorsed = |node: &mut NodeObservations| {
-        node.view.owner = None;
-        registry(node).owner = None;
+        node.chain_view.node_owner = None;
+        registry(node).reporting_node_owner = None;
     };
     assert_eq!(codes(spare(), unendorsed), "(not_endorsed)");
 
     let observer = |node: &mut NodeObservations| {
         unendorsed(node);
-        registry(node).nodes[1].role = Role::Observer;
+        registry(node).own_nodes[1].role = Role::Observer;
     };
     assert_eq!(codes(spare(), observer), "");
 }
 
 #[test]
 fn a_standby_node_reports_a_full_disk_on_the_validator_that_it_would_replace() {
-    let fill = |node: &mut NodeObservations| registry(node).nodes[0].is_disk_full = true;
+    let fill = |node: &mut NodeObservations| registry(node).own_nodes[0].is_disk_full = true;
     assert_eq!(codes(spare(), fill), "node_disk_full");
 }
 
@@ -261,7 +261,7 @@ fn low_disk_space_an_expiring_certificate_and_a_pending_approval_are_reported() 
     assert_codes(leave(50), "", "");
     assert_codes(leave(49), "disk_low", "disk_low");
     assert_codes(
-        |node| node.certificate_expiry = Some("2026-01-30T00:00:00Z".to_owned()),
+        |node| node.due_tls_certificate_expiry = Some("2026-01-30T00:00:00Z".to_owned()),
         "certificate_due",
         "certificate_due",
     );
@@ -276,8 +276,8 @@ fn low_disk_space_an_expiring_certificate_and_a_pending_approval_are_reported() 
 fn a_follower_that_gets_no_blocks_reports_itself_as_stale_and_not_the_chain_as_halted() {
     let stale = |node: &mut NodeObservations| {
         stall(node);
-        node.view.is_follower = true;
-        node.unready = Some(Unready::Stale {
+        node.chain_view.is_follower = true;
+        node.unready_reason = Some(Unready::Stale {
             height: HEAD,
             seconds: 20,
         });

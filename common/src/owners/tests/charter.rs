@@ -219,12 +219,7 @@ fn a_node_stops_obeying_an_authority_not_recorded_on_chain_once_a_block_is_decid
     );
     assert_eq!(
         borsh::to_vec(&before).unwrap(),
-        borsh::to_vec(&(
-            before.accepted_registry_start,
-            0_u64,
-            before.promised_ballot
-        ))
-        .unwrap()
+        borsh::to_vec(&(before.accepted_registry_run, 0_u64, before.promised_ballot)).unwrap()
     );
 }
 
@@ -244,11 +239,11 @@ fn the_byzantine_fault_model_is_allowed_only_with_the_byzantine_quorum_rule() {
 fn new_owners_in_a_block_finalised_by_a_recovery_count_only_if_an_honest_validator_confirms_them() {
     let (old, block) = (chartered(), Hash([5; 32]));
     let ballot = Ballot {
-        registry_start: RegistryStart {
+        opening_registry_run: RegistryStart {
             start_number: 1,
             id: StartId([1; 16]),
         },
-        attempt: 1,
+        attempt_number: 1,
     };
     let (epoch, height, round) = (Epoch(0), Height(1), Round(0));
     let prevote = |node| {
@@ -272,7 +267,7 @@ fn new_owners_in_a_block_finalised_by_a_recovery_count_only_if_an_honest_validat
     };
     let statement = SealStatement {
         author: key(1).public(),
-        volume: member(1).volume_id,
+        volume_id: member(1).volume_id,
         sealed_epoch: Epoch(1),
         ballot,
         head_height: Height(0),
@@ -289,7 +284,7 @@ fn new_owners_in_a_block_finalised_by_a_recovery_count_only_if_an_honest_validat
     let carried = rekeyed(&old, 5, None);
     let draft = EpochRecord {
         kind: RecordKind::Recovery,
-        handover: Some(Box::new(EpochHandover {
+        lost_epoch_handover: Some(Box::new(EpochHandover {
             ballot,
             seal_statements: vec![statement.sign(&CHAIN, &key(1))],
             base_block_hash: block,
@@ -299,7 +294,7 @@ fn new_owners_in_a_block_finalised_by_a_recovery_count_only_if_an_honest_validat
     };
     for (nodes, is_authentic) in [(&[][..], false), (&[1, 1, 9], false), (&[1, 2], true)] {
         let signed = SignedRecord {
-            appointment: Some(Box::new(appoint(&carried, 1, &[1, 2, 5]))),
+            authority_appointment: Some(Box::new(appoint(&carried, 1, &[1, 2, 5]))),
             draft_acknowledgements: nodes
                 .iter()
                 .map(|node| {

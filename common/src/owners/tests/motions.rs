@@ -74,7 +74,7 @@ fn approvals_of_one_governance_change_are_invalid_for_any_other_change() {
     let reviewed = rekeyed(&old, &motion, 5);
 
     let later_expiry = Motion {
-        expires_at: motion.expires_at + 1,
+        expires_at_unix_s: motion.expires_at_unix_s + 1,
         ..motion.clone()
     };
     let with_parameters = EpochRecord {

@@ -133,9 +133,9 @@ fn each_fault_in_a_draft_or_record_is_rejected_with_its_error_code() {
         ("predecessor", |draft| draft.predecessor_hash = HEAD),
         // A member of the old set that has not sealed.
         ("statements", |draft| draft.members[3] = member(3)),
-        ("behind", |draft| draft.base_height = Height(12)),
+        ("behind", |draft| draft.starts_after_height = Height(12)),
         // Its statements hand over another base: no reason to stop, although this chain has another block there.
-        ("statements", |draft| draft.base_height = Height(8)),
+        ("statements", |draft| draft.starts_after_height = Height(8)),
     ];
     for (expected, change) in table {
         let mut changed = draft(&[1, 2, 5, 6], None);
@@ -164,7 +164,14 @@ fn a_conflict_with_the_chain_is_reported_only_for_an_otherwise_valid_record() {
         change(&mut draft);
         draft
     };
-    let unfounded = alone(|draft| draft.handover.as_mut().unwrap().seal_statements.clear());
+    let unfounded = alone(|draft| {
+        draft
+            .lost_epoch_handover
+            .as_mut()
+            .unwrap()
+            .seal_statements
+            .clear();
+    });
     let elsewhere = alone(|draft| draft.predecessor_hash = A);
     for (head, own, conflict) in [(H, A, "conflict_fork"), (H.next(), HEAD, "conflict_above")] {
         let place = |record: &SignedRecord| {
@@ -231,7 +238,7 @@ fn a_recovery_record_is_rejected_if_the_block_it_finalises_is_missing_different_
         assert_eq!(found, (Some(expected), Some(expected)));
     }
     // The statement names a planned record that is not in the block.
-    let handover = adopting.handover.as_mut().unwrap();
+    let handover = adopting.lost_epoch_handover.as_mut().unwrap();
     let lock = handover.seal_statements[0].statement.lock.as_mut().unwrap();
     lock.locked_block_record_epoch = Some(Epoch(1));
     let carries = (Some("block_record"), Some("block_record"));
@@ -251,7 +258,7 @@ fn a_recovery_draft_is_rejected_if_too_large_or_if_the_node_has_stored_one_of_a_
         let ballots = (ballot(1), Some(ballot(before)));
         assert_eq!(staged(&good, ballots), expected);
     }
-    let statements = &mut good.handover.as_mut().unwrap().seal_statements;
+    let statements = &mut good.lost_epoch_handover.as_mut().unwrap().seal_statements;
     let one = statements[0].clone();
     statements.resize(MAX_DRAFT_BYTES / 100, one);
     assert_eq!(staged(&good, (ballot(1), None)), Some("draft_size"));
@@ -353,10 +360,13 @@ fn a_chain_restart_record_is_accepted_only_at_the_head_and_with_all_new_validato
             r.members[3].public_key = key(4).public();
         }),
         ("restart_handover", |r| {
-            r.handover.as_mut().unwrap().finalizes_locked_base_block = true;
+            r.lost_epoch_handover
+                .as_mut()
+                .unwrap()
+                .finalizes_locked_base_block = true;
         }),
         ("predecessor", |r| r.predecessor_hash = A),
-        ("behind", |r| r.base_height = H.next()),
+        ("behind", |r| r.starts_after_height = H.next()),
         ("number", |r| r.number = Epoch(0)),
     ];
     for (expected, change) in table {

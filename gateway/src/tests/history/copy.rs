@@ -31,7 +31,7 @@ impl Moved {
         new.ledger().parent_hash = Some(blocks[9].block["hash"].clone());
         let given = GatewayArgs::from_flags(&["--history-url", directory.path().to_str().unwrap()]);
         let client = Client::with(&[&new.node], |config| {
-            config.history = given.unwrap().history;
+            config.old_chain_history = given.unwrap().old_chain_history;
         })
         .await;
         Self {

@@ -203,7 +203,7 @@ pub(super) async fn moved_from(old: Server, flags: &[&str]) -> (Client, Server, 
     assert!(!format!("{given:?}").contains("swordfish"));
     let nodes = new.each_ref().map(|server| &server.node);
     let client = Client::with(&nodes, |config| {
-        (config.history, config.access) = (given.history, given.access);
+        (config.old_chain_history, config.access) = (given.old_chain_history, given.access);
         config.node_token = Some("a-token-of-nodes".parse().unwrap());
     })
     .await;

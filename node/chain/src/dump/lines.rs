@@ -121,7 +121,7 @@ impl<W: Write> DumpLineWriter<'_, W> {
             write!(self.out, r#"{prefix}"{slot}":"{digits}""#)?;
 
             storage_root.push(key, value);
-            self.written_counts.slots += 1;
+            self.written_counts.storage_slots += 1;
             self.report_progress();
         }
 
@@ -132,6 +132,6 @@ impl<W: Write> DumpLineWriter<'_, W> {
     }
 
     fn report_progress(&mut self) {
-        (self.report_progress)(self.written_counts.accounts + self.written_counts.slots);
+        (self.report_progress)(self.written_counts.accounts + self.written_counts.storage_slots);
     }
 }

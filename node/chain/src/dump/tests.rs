@@ -43,7 +43,7 @@ fn dumped_with(chain: &Chain, genesis: &Value) -> Result<BTreeMap<Address, Value
     let (mut text, mut last) = (Vec::<u8>::new(), None);
     let report = &mut |progress: DumpProgress| last = Some(progress);
     let contents = dump_state(chain, &path, scratch.path(), &mut text, report)?;
-    let total = contents.accounts + contents.slots;
+    let total = contents.accounts + contents.storage_slots;
     assert_eq!(
         last,
         Some(DumpProgress::Writing {
@@ -106,7 +106,7 @@ fn carry(chain: &Chain, number: u64, kind: RecordKind) {
     let signed = record.sign(&chain.spec().chain, &authority());
     append(chain, Vec::new(), vec![encode_record(&signed)]);
     chain.publish().unwrap();
-    assert_eq!(chain.head().validators.epoch(), Epoch(number));
+    assert_eq!(chain.head().next_block_validators.epoch(), Epoch(number));
 }
 
 #[test]
@@ -231,7 +231,11 @@ fn a_chain_restarted_from_a_snapshot_can_be_dumped_only_if_the_snapshot_included
 
         let head = chain.head();
         let base = (head.height(), Hash(head.hash.0));
-        let record = restart_record(&head.validators, base, [11, 12, 13, 14].map(member).into());
+        let record = restart_record(
+            &head.next_block_validators,
+            base,
+            [11, 12, 13, 14].map(member).into(),
+        );
         let signed = record.sign(&chain.spec().chain, &authority());
         chain.recovery().activate(&signed, None).unwrap();
         grow_by(&chain, 8, &[11, 12, 13]);

@@ -87,7 +87,7 @@ impl States {
             validator_sets: Default::default(),
             newest_epoch_starts_at_next_block: false,
             record_due_in_next_block: None,
-            authority_generation: 0,
+            highest_authority_generation: 0,
         };
         self.layers.store().commit(&frozen, &checkpoint).unwrap();
         self.layers

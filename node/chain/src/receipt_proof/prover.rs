@@ -29,7 +29,8 @@ const MAX_HEADERS: u64 = 16_384;
 #[serde(rename_all = "camelCase")]
 pub struct ProofQuery {
     /// Height of the block that the verifier will trust.
-    pub trusted_block: Option<Height>,
+    #[serde(rename = "trustedBlock")]
+    pub trusted_block_height: Option<Height>,
     /// Height up to which the caller already has the proof's blocks. `None` selects the first page.
     #[serde(rename = "after")]
     pub blocks_known_up_to: Option<Height>,
@@ -87,7 +88,7 @@ pub fn prove(
     }
 
     let epoch_blocks = chain.epochs().epoch_blocks_below(head.next())?;
-    let trusted_height = query.trusted_block.unwrap_or(origin);
+    let trusted_height = query.trusted_block_height.unwrap_or(origin);
     if !(origin..=head).contains(&trusted_height) {
         return Err(ReceiptUnprovable::NotHeld(trusted_height));
     }
@@ -100,7 +101,7 @@ pub fn prove(
         .copied()
         .rfind(|epoch_block| *epoch_block < height)
         .unwrap_or(origin);
-    let highest_block = if query.trusted_block == Some(receipt_epoch_start) {
+    let highest_block = if query.trusted_block_height == Some(receipt_epoch_start) {
         head
     } else {
         height.max(trusted_height)
@@ -174,7 +175,7 @@ fn fill_page(
                 next_query.blocks_known_up_to = Some(height);
             }
             RequiredProofItem::Header(_) => {
-                let header = peek_header(&raw.block)?;
+                let header = peek_header(&raw.encoded_block)?;
                 page.ancestor_headers.push(alloy_rlp::encode(header).into());
                 next_query.headers_known_down_to = Some(height);
             }
@@ -243,7 +244,7 @@ fn lowest_block_to_link(
     // record itself. Its child always contains one. So the list never has two blocks without a
     // record in a row, and one step back is enough.
     if let Some(nearest) = block_with_record {
-        let header = peek_header(&read_block(chain, nearest)?.block)?;
+        let header = peek_header(&read_block(chain, nearest)?.encoded_block)?;
         if !has_record(&header) {
             block_with_record = candidates.next();
         }

@@ -10,7 +10,8 @@ use serde::Serialize;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct VerifiedReceipt {
     /// Hash of the transaction.
-    pub transaction: B256,
+    #[serde(rename = "transaction")]
+    pub transaction_hash: B256,
     /// The sender.
     pub from: Address,
     /// The recipient; `None` for a deployment.
@@ -73,9 +74,11 @@ pub struct FinalityEvidence {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ProvenEpochChange {
     /// The new epoch.
-    pub epoch: Epoch,
+    #[serde(rename = "epoch")]
+    pub new_epoch: Epoch,
     /// Height of the last block before the new epoch.
-    pub height: Height,
+    #[serde(rename = "height")]
+    pub last_height_before_epoch: Height,
     /// The kind of the new epoch's record.
     pub kind: RecordKind,
     /// Validators that gained a seat.
@@ -90,7 +93,11 @@ impl ProvenEpochChange {
     /// Returns what must be trusted to accept this change. Returns `None` for the genesis, and for
     /// a change that a quorum of the previous validators decided.
     pub(super) fn assumption(&self) -> Option<TrustAssumption> {
-        let Self { epoch, height, .. } = *self;
+        let Self {
+            new_epoch: epoch,
+            last_height_before_epoch: height,
+            ..
+        } = *self;
         match self.kind {
             RecordKind::Recovery => Some(TrustAssumption::Recovery {
                 epoch,

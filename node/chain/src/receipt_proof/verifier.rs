@@ -117,7 +117,7 @@ pub fn verify(
     let has_created_contract = tx.is_create() && receipt.status();
 
     Ok(VerifiedReceipt {
-        transaction: tx.hash(),
+        transaction_hash: tx.hash(),
         from: tx.sender(),
         to: tx.envelope().to(),
         value: tx.value(),
@@ -231,7 +231,7 @@ impl ReceiptProofWalk {
     fn follow(&mut self, light_block: &LightBlock) -> Result<(Header, FinalityProof), ProofError> {
         let (raw, block) = light_block.decode()?;
         let height = raw.proof.height();
-        let mut old_validators = Arc::clone(&self.epoch_verifier.tip().head.validators);
+        let mut old_validators = Arc::clone(&self.epoch_verifier.tip().head.next_block_validators);
         let block = self
             .epoch_verifier
             .follow_header(&raw, block)
@@ -271,11 +271,11 @@ impl ReceiptProofWalk {
             let last_height_before_epoch = if record.kind.is_planned() {
                 height
             } else {
-                record.base_height
+                record.starts_after_height
             };
             self.epoch_changes.push(ProvenEpochChange {
-                epoch: record.number,
-                height: last_height_before_epoch,
+                new_epoch: record.number,
+                last_height_before_epoch,
                 kind: record.kind.clone(),
                 joined_validators: members_only_in(&new_validators, &old_validators),
                 departed_validators: members_only_in(&old_validators, &new_validators),
@@ -300,7 +300,10 @@ impl ReceiptProofWalk {
                 (certificate.epoch, keys.collect())
             }
             FinalityProof::Record(signed) => {
-                let keys = signed.draft_acknowledgements.iter().map(|ack| &ack.member);
+                let keys = signed
+                    .draft_acknowledgements
+                    .iter()
+                    .map(|ack| &ack.member_key);
                 (signed.record.number, keys.collect())
             }
         };
@@ -311,7 +314,7 @@ impl ReceiptProofWalk {
         let changes = self
             .epoch_changes
             .iter()
-            .filter(|change| change.epoch <= epoch);
+            .filter(|change| change.new_epoch <= epoch);
 
         let chain = self.epoch_verifier.spec().chain;
         Some(FinalityEvidence {
@@ -329,7 +332,7 @@ impl ReceiptProofWalk {
     fn has_validator_left_after(&self, epoch: Epoch) -> bool {
         self.epoch_changes
             .iter()
-            .any(|change| change.epoch > epoch && !change.departed_validators.is_empty())
+            .any(|change| change.new_epoch > epoch && !change.departed_validators.is_empty())
     }
 
     /// Follows parent hashes down from the trusted block, and returns the height that they reach.

@@ -66,11 +66,15 @@ fn activated(outcome: Result<RecordActivation, RecordActivationError>) -> Option
 /// What all nodes at the same block and epoch must agree on.
 fn standing(chain: &Chain) -> impl PartialEq + std::fmt::Debug + use<> {
     let head = chain.head();
-    let members: Vec<Member> = head.validators.members().to_vec();
+    let members: Vec<Member> = head.next_block_validators.members().to_vec();
     (
-        (head.header.number, head.hash, head.validators.epoch()),
+        (
+            head.header.number,
+            head.hash,
+            head.next_block_validators.epoch(),
+        ),
         members,
-        head.previous_validators
+        head.ended_epoch_validators
             .as_ref()
             .map(|set| set.record_hash()),
         head.record_awaiting_next_block
@@ -106,7 +110,7 @@ fn a_recovery_that_finalises_no_extra_block_starts_its_epoch_at_the_current_head
     assert!(heads.has_changed().unwrap(), "seen at the same height");
     let head = chain.head();
     assert_eq!(head.height_and_epoch(), (3, Epoch(5)));
-    let before = head.previous_validators.as_ref().unwrap();
+    let before = head.ended_epoch_validators.as_ref().unwrap();
     assert_eq!((before.epoch(), before.len()), (Epoch(0), 4));
     assert_eq!(chain.recovery().newest_record().as_deref(), Some(&record));
     assert_eq!(
@@ -126,8 +130,8 @@ fn a_recovery_that_finalises_no_extra_block_starts_its_epoch_at_the_current_head
     chain.append(first, certificate).unwrap();
     chain.publish().unwrap();
     let head = chain.head();
-    assert!(head.record_awaiting_next_block.is_none() && head.previous_validators.is_none());
-    assert_eq!(head.validators.epoch(), Epoch(5));
+    assert!(head.record_awaiting_next_block.is_none() && head.ended_epoch_validators.is_none());
+    assert_eq!(head.next_block_validators.epoch(), Epoch(5));
     grow_by(&chain, 6, &[1, 2, 5]);
     assert!(matches!(
         chain.recovery().activate(&record, None),
@@ -336,7 +340,11 @@ fn a_recovery_record_stored_but_not_activated_takes_effect_at_the_next_start() {
     let (dir, chain) = three_blocks();
     let record = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
     lock_records(&chain, &record);
-    assert_eq!(chain.head().validators.epoch(), Epoch(0), "not visible yet");
+    assert_eq!(
+        chain.head().next_block_validators.epoch(),
+        Epoch(0),
+        "not visible yet"
+    );
     drop(chain);
     let chain = open_four(dir.path(), options());
     assert_eq!(chain.head().height_and_epoch(), (3, Epoch(5)));
@@ -399,11 +407,11 @@ fn planned_request(chain: &Chain) -> (Hash, Bytes) {
     let record = EpochRecord {
         number: Epoch(2),
         kind: RecordKind::Planned,
-        predecessor_hash: chain.head().validators.record_hash(),
+        predecessor_hash: chain.head().next_block_validators.record_hash(),
         members: [2, 3, 4, 5].map(member).to_vec(),
-        base_height: chain.head().height(),
+        starts_after_height: chain.head().height(),
         expiry_height: None,
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     };
     let chain = &chain.spec().chain;
@@ -438,7 +446,7 @@ fn a_recovery_finalising_a_block_that_changes_validators_must_build_on_the_new_e
         locked_block_record_epoch: None,
         ..lock.clone()
     };
-    let old = chain.head().validators.record_hash();
+    let old = chain.head().next_block_validators.record_hash();
     let stage = |draft: &EpochRecord| chain.recovery().stage(ballot(1), draft, Some(&block));
     for wrong in [
         unsealed,
@@ -473,7 +481,7 @@ fn a_recovery_finalising_a_block_that_changes_validators_must_build_on_the_new_e
     let head = chain.head();
     assert_eq!(head.height_and_epoch(), (4, Epoch(5)));
     assert_eq!(
-        head.previous_validators.as_ref().unwrap().record_hash(),
+        head.ended_epoch_validators.as_ref().unwrap().record_hash(),
         planned
     );
     let epochs: Vec<_> = chain.validator_sets().keys().map(|epoch| epoch.0).collect();
@@ -491,7 +499,7 @@ fn a_node_that_already_committed_the_block_a_recovery_finalises_keeps_its_certif
         let (hash, request) = planned_request(&chain);
         let carried = planned.then_some(request).into_iter().collect();
         let (block, lock) = locked(&chain, carried, planned.then_some(Epoch(2)));
-        let old = chain.head().validators.record_hash();
+        let old = chain.head().next_block_validators.record_hash();
         let succeeds = if planned { hash } else { old };
         let draft = draft(&chain, 5, succeeds, &[2, 3], &[2, 3, 6, 7], Some(lock));
         let record = sign(&chain, draft, &[2, 3, 6]);
@@ -502,7 +510,7 @@ fn a_node_that_already_committed_the_block_a_recovery_finalises_keeps_its_certif
         assert!(activated(chain.recovery().activate(&record, None)).is_none());
         assert!(chain.head().certificate.is_some(), "its proof stays");
         assert_eq!(chain.head().height_and_epoch(), (4, Epoch(5)));
-        let before = chain.head().previous_validators.clone().unwrap();
+        let before = chain.head().ended_epoch_validators.clone().unwrap();
         assert_eq!(before.record_hash(), succeeds);
         reopened(dir.path(), chain);
     }
@@ -513,13 +521,18 @@ fn after_two_recoveries_at_one_height_the_next_block_carries_the_second_record()
     let (dir, chain) = three_blocks();
     let first = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
     activated(chain.recovery().activate(&first, None));
-    let succeeds = chain.head().validators.record_hash();
+    let succeeds = chain.head().next_block_validators.record_hash();
     let again = draft(&chain, 7, succeeds, &[1, 5], &[1, 5, 7, 8], None);
     let second = sign(&chain, again, &[1, 5, 7]);
     activated(chain.recovery().activate(&second, None));
     let chain = reopened(dir.path(), chain);
     assert_eq!(
-        chain.head().previous_validators.as_ref().unwrap().epoch(),
+        chain
+            .head()
+            .ended_epoch_validators
+            .as_ref()
+            .unwrap()
+            .epoch(),
         Epoch(5)
     );
     let block = built(&chain, Vec::new(), Vec::new());
@@ -542,7 +555,7 @@ fn after_two_recoveries_at_one_height_the_next_block_carries_the_second_record()
 #[test]
 fn a_forced_recovery_needs_one_surviving_validator_and_enough_acknowledgements() {
     let (dir, chain) = three_blocks();
-    let succeeds = chain.head().validators.record_hash();
+    let succeeds = chain.head().next_block_validators.record_hash();
     let forced = |survivors: &[u8], by: &[u8]| {
         let draft = draft(&chain, 5, succeeds, survivors, &[1, 5, 6, 7], None);
         let kind = RecordKind::Forced;
@@ -586,8 +599,8 @@ fn a_forced_recovery_needs_approvals_from_a_threshold_of_offline_keys() {
     )
     .unwrap();
     grow_by(&chain, 3, &[1, 2, 3]);
-    let epoch = chain.head().validators.epoch();
-    let succeeds = chain.head().validators.record_hash();
+    let epoch = chain.head().next_block_validators.epoch();
+    let succeeds = chain.head().next_block_validators.record_hash();
     let draft = draft(&chain, 5, succeeds, &[1], &[1, 5, 6, 7], None);
     let kind = RecordKind::Forced;
     let mut record = sign(&chain, EpochRecord { kind, ..draft }, &[1, 5, 6]);

@@ -78,7 +78,7 @@ impl<'a> SnapshotEpochVerifier<'a> {
             .iter()
             .map(|signed| SignedRecord::clone(signed));
         let adopting_record = block.proof.record().cloned();
-        let planned_record = read_planned_record(&block.block);
+        let planned_record = read_planned_record(&block.encoded_block);
 
         // If an epoch record appears twice, keep the first copy: the signatures of a later copy
         // have not been verified.
@@ -94,7 +94,12 @@ impl<'a> SnapshotEpochVerifier<'a> {
     /// Moves the records that took effect to `proven`, in ascending order. They are found by
     /// following each record's predecessor, starting from the epoch in force.
     fn order_records(&mut self) {
-        let mut record_hash = self.epoch_verifier.tip().head.validators.record_hash();
+        let mut record_hash = self
+            .epoch_verifier
+            .tip()
+            .head
+            .next_block_validators
+            .record_hash();
         while let Some(signed) = self.collected_records.remove(&record_hash) {
             record_hash = signed.record.predecessor_hash;
             self.proven_epochs.records.push(signed);

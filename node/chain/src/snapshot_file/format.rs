@@ -51,7 +51,7 @@ pub(super) enum SnapshotRecordKind {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct SnapshotTotals {
     pub(super) accounts: u64,
-    pub(super) slots: u64,
+    pub(super) storage_slots: u64,
     pub(super) epoch_start_block_count: u64,
     pub(super) older_block_count: u64,
 }
@@ -59,7 +59,7 @@ pub(super) struct SnapshotTotals {
 /// A block with its proof and encoded receipts, as a snapshot file stores it.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct SnapshotFileBlock {
-    pub(super) block: Vec<u8>,
+    pub(super) encoded_block: Vec<u8>,
     pub(super) proof: FinalityProof,
     pub(super) receipts: Option<Vec<u8>>,
 }
@@ -73,7 +73,7 @@ pub(super) fn with_failures(
         .into_iter()
         .map(|old_block| UnverifiedBlock {
             revert_reasons: failures.remove(&old_block.proof.height()),
-            block: old_block.block.into(),
+            encoded_block: old_block.encoded_block.into(),
             proof: old_block.proof,
             receipts: old_block.receipts.map(Into::into),
         })
@@ -246,7 +246,7 @@ impl<R: Read> RecordReader<R> {
         // receipts come next in the file.
         let (offset, content) = self.read_record_after_answers()?;
         let block = SnapshotFileBlock {
-            block: target.block,
+            encoded_block: target.encoded_block,
             proof: target.proof,
             receipts: decode(&content, SnapshotRecordKind::Receipts)
                 .ok_or(SnapshotFileError::Damaged(offset))?,

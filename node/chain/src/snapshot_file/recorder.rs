@@ -46,7 +46,7 @@ pub(super) struct SnapshotRecorder<'a, W: Write> {
     unwritten_revert_reasons: RevertReasonsByHeight,
     finality_proof_verifier: StoredProofVerifier<'a>,
     /// Height of the target block.
-    target_height: Height,
+    snapshot_height: Height,
 }
 
 impl<'a, W: Write> SnapshotRecorder<'a, W> {
@@ -64,7 +64,7 @@ impl<'a, W: Write> SnapshotRecorder<'a, W> {
         Ok(Self {
             chain,
             finality_proof_verifier: StoredProofVerifier::new(chain),
-            target_height: Height(base.height()),
+            snapshot_height: Height(base.height()),
             checkpoint_state: Some(base),
             file: RecordWriter::new(file, chain.spec().genesis_block_hash())?,
             includes_older_blocks: with_blocks,
@@ -163,7 +163,7 @@ impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
                 .map_err(export_error)?;
 
             batch.push(SnapshotFileBlock {
-                block: record.block().to_vec(),
+                encoded_block: record.block().to_vec(),
                 proof,
                 receipts: record.encoded_receipts().map(<[u8]>::to_vec),
             });
@@ -184,7 +184,7 @@ impl<W: Write> SnapshotFileSource for SnapshotRecorder<'_, W> {
         // so that the next backup need not verify them again.
         let marks = self.chain.shared.block_log.marks();
         marks
-            .note_verified(self.lowest_recorded_height, self.target_height)
+            .note_verified(self.lowest_recorded_height, self.snapshot_height)
             .map_err(StorageError::from)?;
 
         self.file.write(SnapshotRecordKind::End, &counts)?;

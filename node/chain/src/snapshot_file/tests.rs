@@ -48,11 +48,11 @@ fn with_epochs(dir: &Path, to: u64) -> Chain {
     let record = EpochRecord {
         number: Epoch(2),
         kind: RecordKind::Planned,
-        predecessor_hash: chain.head().validators.record_hash(),
+        predecessor_hash: chain.head().next_block_validators.record_hash(),
         members: [1, 2, 3, 7].map(member).to_vec(),
-        base_height: Height(3),
+        starts_after_height: Height(3),
         expiry_height: Some(Height(50)),
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     };
     let signed = record.sign(&chain.spec().chain, &authority());
@@ -60,7 +60,7 @@ fn with_epochs(dir: &Path, to: u64) -> Chain {
     let certificate = decided(&chain, &block, &[1, 2, 3]);
     chain.append(block, certificate).unwrap();
     chain.publish().unwrap();
-    assert_eq!(chain.head().validators.epoch(), Epoch(2));
+    assert_eq!(chain.head().next_block_validators.epoch(), Epoch(2));
     grow_by(&chain, 7, &[1, 2, 7]);
     let recovery = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
     let activated = chain.recovery().activate(&recovery, None);
@@ -69,7 +69,7 @@ fn with_epochs(dir: &Path, to: u64) -> Chain {
         "{activated:?}"
     );
     grow_by(&chain, to, &[1, 2, 5]);
-    assert_eq!(chain.head().validators.epoch(), Epoch(5));
+    assert_eq!(chain.head().next_block_validators.epoch(), Epoch(5));
     chain
 }
 
@@ -197,7 +197,11 @@ fn new_validators_restart_a_lost_chain_from_its_snapshot() {
     let head = chain.head();
     let restart = |members: [u8; 4]| {
         let base = (head.height(), Hash(head.hash.0));
-        let record = restart_record(&head.validators, base, members.map(member).into());
+        let record = restart_record(
+            &head.next_block_validators,
+            base,
+            members.map(member).into(),
+        );
         record.sign(&chain.spec().chain, &authority())
     };
     // 7 was a validator two epochs ago.

@@ -22,13 +22,13 @@ use crate::{FatalFault, StorageError};
 pub(super) struct StateSyncWriter {
     store: Arc<StateStore>,
     /// The parts of the next batch. They have no key in common, so they need no merging.
-    pending_parts: Vec<StateDiff>,
+    next_batch_diffs: Vec<StateDiff>,
     /// Size of those parts in memory.
-    pending_bytes: usize,
+    next_batch_bytes: usize,
     /// Size at which the next batch is full.
-    batch_bytes: usize,
+    full_batch_bytes: usize,
     /// Hashes of the contract code in the next batch.
-    pending_code_hashes: BTreeSet<B256>,
+    next_batch_code_hashes: BTreeSet<B256>,
     /// The batch that was started last, until its thread is joined.
     batch_in_progress: Option<BatchBeingWritten>,
 }
@@ -45,10 +45,10 @@ impl StateSyncWriter {
     pub(super) fn new(store: StateStore, batch_bytes: usize) -> Self {
         Self {
             store: Arc::new(store),
-            pending_parts: Vec::new(),
-            pending_bytes: 0,
-            batch_bytes,
-            pending_code_hashes: BTreeSet::new(),
+            next_batch_diffs: Vec::new(),
+            next_batch_bytes: 0,
+            full_batch_bytes: batch_bytes,
+            next_batch_code_hashes: BTreeSet::new(),
             batch_in_progress: None,
         }
     }
@@ -66,7 +66,7 @@ impl StateSyncWriter {
         store_view: &CheckpointView,
         hash: &B256,
     ) -> Result<bool, StateError> {
-        let is_in_batch = self.pending_code_hashes.contains(hash)
+        let is_in_batch = self.next_batch_code_hashes.contains(hash)
             || self
                 .batch_in_progress
                 .iter()
@@ -76,14 +76,14 @@ impl StateSyncWriter {
 
     /// Adds a part to the next batch.
     pub(super) fn add(&mut self, part: StateDiff) {
-        self.pending_bytes += size_of::<StateDiff>() + diff_bytes(&part);
-        self.pending_code_hashes.extend(part.code.keys());
-        self.pending_parts.push(part);
+        self.next_batch_bytes += size_of::<StateDiff>() + diff_bytes(&part);
+        self.next_batch_code_hashes.extend(part.code.keys());
+        self.next_batch_diffs.push(part);
     }
 
     /// Returns whether the next batch is large enough to be written.
     pub(super) fn is_full(&self) -> bool {
-        self.pending_bytes >= self.batch_bytes
+        self.next_batch_bytes >= self.full_batch_bytes
     }
 
     /// Waits for the previous batch, then starts to write the next one together with `progress`.
@@ -91,7 +91,7 @@ impl StateSyncWriter {
         self.wait()?;
 
         let store = self.store();
-        let parts = mem::take(&mut self.pending_parts);
+        let parts = mem::take(&mut self.next_batch_diffs);
         let thread = thread::Builder::new()
             .name("state-sync".into())
             .spawn(move || store.add_copied(&parts, &progress))
@@ -99,9 +99,9 @@ impl StateSyncWriter {
 
         self.batch_in_progress = Some(BatchBeingWritten {
             thread,
-            code_hashes: mem::take(&mut self.pending_code_hashes),
+            code_hashes: mem::take(&mut self.next_batch_code_hashes),
         });
-        self.pending_bytes = 0;
+        self.next_batch_bytes = 0;
         Ok(())
     }
 

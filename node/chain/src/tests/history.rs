@@ -278,11 +278,11 @@ fn pruning_drops_old_blocks_but_keeps_those_that_change_the_validators() {
     let record = EpochRecord {
         number: Epoch(1),
         kind: RecordKind::Planned,
-        predecessor_hash: chain.head().validators.record_hash(),
+        predecessor_hash: chain.head().next_block_validators.record_hash(),
         members: vec![member(2)],
-        base_height: Height(2),
+        starts_after_height: Height(2),
         expiry_height: Some(Height(50)),
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     };
     let signed = record.sign(&chain.spec().chain, &authority());

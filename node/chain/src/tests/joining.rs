@@ -70,7 +70,7 @@ fn many_epochs(dir: &Path) -> Chain {
         .activate(&record, Some(&block.encoded_block))
         .unwrap();
     grow_by(&chain, 90, &[2, 5, 6]);
-    let succeeds = chain.head().validators.record_hash();
+    let succeeds = chain.head().next_block_validators.record_hash();
     let draft = draft(&chain, 8, succeeds, &[1, 2], &[1, 2, 7, 9], None);
     let record = sign(&chain, draft, &[1, 2, 7]);
     chain.recovery().activate(&record, None).unwrap();
@@ -94,7 +94,10 @@ fn ask(peer: &Chain, request: &SnapshotRequest) -> Option<SnapshotAnswer> {
 
 /// The block whose state a peer serves to this chain.
 fn served(peer: &Chain, chain: &Chain) -> RawBlock {
-    let former = chain.state_sync().unfinished().map(|copy| copy.height);
+    let former = chain
+        .state_sync()
+        .unfinished()
+        .map(|copy| copy.target_height);
     match ask(peer, &SnapshotRequest::Head(former)) {
         Some(SnapshotAnswer::Head(block)) => block.into(),
         other => panic!("{other:?}"),
@@ -175,7 +178,7 @@ pub(super) fn follow(chain: &Chain, peer: &Chain, to: u64) {
     let count = (to + 1 - from.0) as usize;
     for raw in peer.raw_blocks(from, count, usize::MAX).unwrap() {
         let certificate = raw.proof.certificate().unwrap().clone();
-        let block = Block::decode(&raw.block, CHAIN_ID.into(), &|_| None).unwrap();
+        let block = Block::decode(&raw.encoded_block, CHAIN_ID.into(), &|_| None).unwrap();
         let executed = chain.execute(block, &NoTimeLimit).unwrap();
         chain.append(executed, certificate).unwrap();
     }
@@ -208,7 +211,10 @@ fn fill_missing(chain: &Chain, peer: &Chain, floor: u64) -> usize {
 fn check_head(chain: &Chain, peer: &Chain, height: u64) {
     let (head, block) = (chain.head(), peer.block(Height(height)).unwrap().unwrap());
     assert_eq!((head.header.number, head.hash), (height, block.hash));
-    assert_eq!(head.validators.epoch(), peer.head().validators.epoch());
+    assert_eq!(
+        head.next_block_validators.epoch(),
+        peer.head().next_block_validators.epoch()
+    );
     let state = |chain: &Chain| dump(&*chain.state(Height(height)).unwrap());
     assert_eq!(state(chain), state(peer));
     assert_eq!(*chain.validator_sets(), *peer.validator_sets());
@@ -265,7 +271,7 @@ fn state_sync_and_backfill_reproduce_a_peers_chain_across_restarts() {
     assert_eq!(chain.logged_height(), Height(SERVED));
     assert!(chain.block(Height(SERVED - 1)).unwrap().is_none());
     let first = chain.block(Height(EPOCHS[0])).unwrap().unwrap();
-    assert!(first.receipts_lost, "they come with the older blocks");
+    assert!(first.are_receipts_lost, "they come with the older blocks");
     follow(&chain, &peer, HEAD);
     check_head(&chain, &peer, HEAD);
     fill(&chain, &peer, 100);
@@ -317,8 +323,8 @@ fn an_interrupted_state_sync_resumes_only_while_the_peer_serves_the_same_state()
     let chain = open_four(dir.path(), options(NEVER));
     assert_eq!(chain.head().height(), Height(0));
     let unfinished = UnfinishedStateSync {
-        height: Height(SERVED),
-        peer: Some(key(1).public()),
+        target_height: Height(SERVED),
+        serving_peer: Some(key(1).public()),
     };
     assert_eq!(chain.state_sync().unfinished(), Some(unfinished));
     let goes_on = copied(dir.path());
@@ -440,10 +446,10 @@ fn check_index(chain: &Chain) -> u64 {
                 .map(|(index, _)| (height, index)),
         );
     }
-    assert_eq!(found.heights_and_indexes, expected);
+    assert_eq!(found.heights_and_transaction_indexes, expected);
     expected.reverse();
     let ascending = indexed(chain, &account, crate::TransactionListOrder::OldestFirst);
-    assert_eq!(ascending.unwrap().heights_and_indexes, expected);
+    assert_eq!(ascending.unwrap().heights_and_transaction_indexes, expected);
     found.complete_from_height.0
 }
 
@@ -452,7 +458,7 @@ fn backfill_extends_the_address_index_to_the_older_blocks() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(peer_dir.path());
     let with = |address_index| StorageOptions {
-        indexes_by_address: address_index,
+        should_index_by_address: address_index,
         ..options(NEVER)
     };
     let chain = open_four(dir.path(), with(Some(true)));

@@ -39,7 +39,7 @@ fn a_checkpoint_ahead_of_the_block_log_is_kept_and_the_lost_blocks_are_repaired(
                 height,
                 &chain
                     .repairs()
-                    .recreate_receipts(raw.block, raw.proof)
+                    .recreate_receipts(raw.encoded_block, raw.proof)
                     .unwrap(),
             )
             .unwrap();

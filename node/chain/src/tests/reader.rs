@@ -125,7 +125,10 @@ fn a_stored_block_with_a_wrong_proof_or_sender_count_is_damaged_despite_a_valid_
     for (proven, senders) in [(2, COUNT), (BUSY.0, COUNT - 1)] {
         let dir = tempfile::tempdir().unwrap();
         let chain = busy(dir.path());
-        let (block, proof) = (given(&chain, BUSY.0).block, given(&chain, proven).proof);
+        let (block, proof) = (
+            given(&chain, BUSY.0).encoded_block,
+            given(&chain, proven).proof,
+        );
         let senders = vec![Address::ZERO; senders];
         let record = BlockToAppend {
             height: BUSY,

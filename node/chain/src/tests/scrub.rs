@@ -9,7 +9,10 @@ use super::*;
 
 /// Appends a block that the validator with this seed has decided.
 fn decide(chain: &Chain, seed: u8, requests: Vec<Bytes>) {
-    let (height, epoch) = (chain.tip().height().next(), chain.tip().validators.epoch());
+    let (height, epoch) = (
+        chain.tip().height().next(),
+        chain.tip().next_block_validators.epoch(),
+    );
     let attributes = BlockAttributes {
         timestamp_secs: 1_000 + height.0,
         builder_key: validator(),
@@ -42,11 +45,11 @@ fn decided(dir: &Path) -> Chain {
         let record = EpochRecord {
             number: Epoch(3),
             kind: RecordKind::Planned,
-            predecessor_hash: chain.head().validators.record_hash(),
+            predecessor_hash: chain.head().next_block_validators.record_hash(),
             members: vec![member(2)],
-            base_height: Height(1),
+            starts_after_height: Height(1),
             expiry_height: Some(Height(50)),
-            handover: None,
+            lost_epoch_handover: None,
             ownership: None,
         };
         let signed = record.sign(&chain.spec().chain, &authority());
@@ -65,7 +68,7 @@ pub(super) fn given(peer: &Chain, height: u64) -> UnverifiedBlock {
     let raw = peer.raw_blocks(Height(height), 1, 1).unwrap().remove(0);
     UnverifiedBlock {
         revert_reasons: peer.shared.block_log.failures(Height(height)).unwrap(),
-        block: raw.block,
+        encoded_block: raw.encoded_block,
         proof: raw.proof,
         receipts: peer.raw_receipts(Height(height)).unwrap(),
     }
@@ -141,8 +144,8 @@ fn a_scrub_finds_damaged_blocks_and_only_valid_replacements_repair_them() {
         };
         let wrong = [
             other.clone(),
-            change(&|r| r.block = other.block.clone()),
-            change(&|r| r.block = Bytes::from_static(b"garbage")),
+            change(&|r| r.encoded_block = other.encoded_block.clone()),
+            change(&|r| r.encoded_block = Bytes::from_static(b"garbage")),
             change(&|r| r.proof = other.proof.clone()),
             change(&|r| r.proof = unsigned.clone().into()),
             change(&|r| r.receipts = other.receipts.clone()),
@@ -187,7 +190,7 @@ fn a_lost_log_tail_is_marked_damaged_and_its_receipts_are_recomputed() {
         let good = given(&peer, height);
         let found = chain
             .repairs()
-            .recreate_receipts(good.block.clone(), good.proof.clone());
+            .recreate_receipts(good.encoded_block.clone(), good.proof.clone());
         assert_eq!(found.as_ref(), Some(&good));
         chain.repairs().repair(Height(height), &good).unwrap();
     }
@@ -211,7 +214,9 @@ fn receipts_cannot_be_recomputed_once_the_parent_state_is_pruned() {
     let mut scrub = BlockLogScrub::new(chain.clone());
     assert_eq!(read_on(&mut scrub), BlockScrubOutcome::Damaged(Height(5)));
     assert_eq!(
-        chain.repairs().recreate_receipts(good.block, good.proof),
+        chain
+            .repairs()
+            .recreate_receipts(good.encoded_block, good.proof),
         None
     );
 }
@@ -248,7 +253,7 @@ fn a_block_is_repaired_without_receipts_if_no_peer_has_them() {
     };
     chain.repairs().repair(Height(5), &without).unwrap();
     let block = chain.block(Height(5)).unwrap().unwrap();
-    assert!(block.receipts_lost && block.receipts.is_empty());
+    assert!(block.are_receipts_lost && block.receipts.is_empty());
     assert_eq!(block.block, peer.block(Height(5)).unwrap().unwrap().block);
     assert_eq!(chain.raw_receipts(Height(5)).unwrap(), None);
 }

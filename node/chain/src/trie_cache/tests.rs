@@ -106,7 +106,7 @@ fn cached_reads_of_each_checkpoint_stay_correct_while_trie_nodes_split_and_merge
                 validator_sets: Default::default(),
                 newest_epoch_starts_at_next_block: false,
                 record_due_in_next_block: None,
-                authority_generation: 0,
+                highest_authority_generation: 0,
             };
             store.commit(&pending, &checkpoint).unwrap();
             let next = view.advance_to(store.checkpoint_view().unwrap().1, &pending.diff);

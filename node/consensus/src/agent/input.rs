@@ -41,9 +41,9 @@ pub struct LocalView {
     /// The last block of the chain.
     pub head: SealStatementHead,
     /// The validators of the next block.
-    pub validators: Arc<ValidatorSet>,
+    pub next_block_validators: Arc<ValidatorSet>,
     /// The validator sets of the most recent epochs, including the epoch in force.
-    pub validator_sets: Arc<ValidatorSets>,
+    pub recent_validator_sets: Arc<ValidatorSets>,
     /// The newest recovery record in the chain.
     pub newest_recovery_record: Option<Arc<SignedRecord>>,
     /// The draft that this node has staged.
@@ -55,14 +55,14 @@ pub struct LocalView {
     pub volume_unfit_reason: Option<UnfitToVoteReason>,
     /// Whether the data directory has vanished. The node keeps voting, but cannot promise anything
     /// that must outlast its process.
-    pub is_data_lost: bool,
+    pub has_data_dir_vanished: bool,
     /// The fork that the chain follows, and any that it has scheduled.
     pub forks: ForkSchedule,
     /// The parameters that the chain follows, and any that it has scheduled.
     pub params: ParamsSchedule,
     /// Whether permissions are enabled, and their administrators have not agreed that a record may
     /// replace them.
-    pub admins_forbid_replacement: bool,
+    pub is_admin_replacement_forbidden: bool,
     /// The connected peers whose status is known.
     pub connected_peers: Vec<ConnectedPeer>,
     /// The peers that closed a working connection and that no redial has reached, each with the
@@ -71,7 +71,7 @@ pub struct LocalView {
     /// The timestamp of the last block, in seconds since 1970.
     pub head_timestamp: u64,
     /// The time of this node's wall clock, in seconds since 1970.
-    pub wall_clock_s: u64,
+    pub wall_clock_unix_seconds: u64,
     /// The time since the process started.
     pub uptime: Duration,
     /// The time since votes last decided a block in this process.
@@ -85,14 +85,14 @@ impl LocalView {
     /// record that becomes final in the meantime could vouch for another authority's directive.
     pub fn obeyed_generation(&self) -> u64 {
         self.last_obeyed_authority
-            .lowest_obeyed_generation(&self.validators, self.head_certificate_epoch())
+            .lowest_obeyed_generation(&self.next_block_validators, self.head_certificate_epoch())
             .max(self.chain_authority_generation)
     }
 
     /// Returns the stored promises without those that have lapsed.
     pub fn binding_promises(&self) -> PromisesToRegistry {
         self.stored_promises
-            .still_binding(&self.validators, self.head_certificate_epoch())
+            .still_binding(&self.next_block_validators, self.head_certificate_epoch())
     }
 
     fn head_certificate_epoch(&self) -> Option<Epoch> {
@@ -109,15 +109,15 @@ impl LocalView {
 
         // The staged draft would take effect above its base block. Once the chain has grown past
         // that block, the draft is obsolete and forbids nothing.
-        let is_still_binding = is_staged_draft_binding(&self.validators, staged)
-            && staged.base_height >= self.head.height;
+        let is_still_binding = is_staged_draft_binding(&self.next_block_validators, staged)
+            && staged.starts_after_height >= self.head.height;
 
         let may_replace_staged = match draft.kind {
             // The draft of a forced recovery may replace the staged one, but only with the same
             // predecessor and no lower base. It then blocks other drafts for at least as long.
             RecordKind::Forced => {
                 draft.predecessor_hash == staged.predecessor_hash
-                    && draft.base_height >= staged.base_height
+                    && draft.starts_after_height >= staged.starts_after_height
             }
             _ => draft == staged,
         };
@@ -127,7 +127,12 @@ impl LocalView {
 
     /// Returns the staged block, if it has this hash.
     pub(super) fn staged_block_with_hash(&self, hash: Hash) -> Option<&Bytes> {
-        let handover = self.staged_draft.as_ref()?.draft.handover.as_deref()?;
+        let handover = self
+            .staged_draft
+            .as_ref()?
+            .draft
+            .lost_epoch_handover
+            .as_deref()?;
         self.staged_adopted_block
             .as_ref()
             .filter(|_| handover.base_block_hash == hash)
@@ -136,7 +141,7 @@ impl LocalView {
     /// Returns the record of the epoch in force, if it is a recovery record.
     pub(super) fn recovery_record_in_force(&self) -> Option<&Arc<SignedRecord>> {
         let newest = self.newest_recovery_record.as_ref()?;
-        (newest.record.number == self.validators.epoch()).then_some(newest)
+        (newest.record.number == self.next_block_validators.epoch()).then_some(newest)
     }
 }
 
@@ -146,13 +151,13 @@ pub struct ConnectedPeer {
     /// The peer's key.
     pub key: PublicKey,
     /// The height of the peer's head.
-    pub height: Height,
+    pub head_height: Height,
     /// The epoch in force at that height.
     pub epoch: Epoch,
     /// The highest epoch that the peer has sealed. A seal covers all earlier epochs too.
-    pub sealed_epoch: Option<Epoch>,
+    pub highest_sealed_epoch: Option<Epoch>,
     /// Whether the peer must not vote.
-    pub is_unfit: bool,
+    pub is_unfit_to_vote: bool,
 }
 
 /// The result of activating a record successfully.

@@ -107,7 +107,7 @@ impl AgentConfig {
                 starts,
                 take_over,
             )
-        } else if node_view.validators.charter().is_some() {
+        } else if node_view.next_block_validators.charter().is_some() {
             promises.accept_registry_under_mandate(
                 node_view.last_obeyed_authority,
                 starts,

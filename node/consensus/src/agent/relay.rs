@@ -74,5 +74,5 @@ impl ResendSchedule {
 /// Returns whether a peer lacks a recovery record and could activate it. A peer that is more than
 /// one block below the record's base has to sync first.
 pub(super) fn peer_needs_record(peer: &ConnectedPeer, record: &EpochRecord) -> bool {
-    peer.epoch < record.number && peer.height.next() >= record.base_height
+    peer.epoch < record.number && peer.head_height.next() >= record.starts_after_height
 }

@@ -84,7 +84,7 @@ impl SealHandler<'_> {
     ) -> Result<(), DirectiveError> {
         promises.check(ballot)?;
 
-        let in_force = self.node_view.validators.epoch();
+        let in_force = self.node_view.next_block_validators.epoch();
         if in_force > epoch {
             return Err(DirectiveError::Superseded {
                 current_epoch: in_force,
@@ -103,7 +103,7 @@ impl SealHandler<'_> {
             .into());
         }
 
-        if self.node_view.is_data_lost && !mutant!(LostDataSeals) {
+        if self.node_view.has_data_dir_vanished && !mutant!(LostDataSeals) {
             return Err(DirectiveError::DataLost);
         }
         if let Some(reason) = self.unfitness() {
@@ -209,7 +209,7 @@ impl SealHandler<'_> {
         }
 
         // Count the validators that could still form a quorum with each other.
-        let validators = &self.node_view.validators;
+        let validators = &self.node_view.next_block_validators;
         let may_vote = |sealed_epoch: Option<Epoch>, is_unfit: bool| {
             !is_unfit && sealed_epoch < Some(validators.epoch())
         };
@@ -218,7 +218,8 @@ impl SealHandler<'_> {
             .connected_peers
             .iter()
             .filter(|peer| {
-                validators.contains(&peer.key) && may_vote(peer.sealed_epoch, peer.is_unfit)
+                validators.contains(&peer.key)
+                    && may_vote(peer.highest_sealed_epoch, peer.is_unfit_to_vote)
             })
             .count();
         let this_node_votes = validators.contains(&self.identity.public())

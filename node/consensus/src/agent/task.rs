@@ -66,13 +66,13 @@ impl AgentTaskKind {
 
     /// Returns the hash of the record's base: the last block before the new epoch.
     pub(super) fn base_block_hash(&self) -> Option<Hash> {
-        let handover = self.record().handover.as_deref()?;
+        let handover = self.record().lost_epoch_handover.as_deref()?;
         Some(handover.base_block_hash)
     }
 
     /// Returns the hash of the record's base, if the record adopts that block from a lock.
     fn adopted_block_hash(&self) -> Option<Hash> {
-        let handover = self.record().handover.as_deref()?;
+        let handover = self.record().lost_epoch_handover.as_deref()?;
         handover
             .finalizes_locked_base_block
             .then_some(handover.base_block_hash)
@@ -89,7 +89,7 @@ impl AgentTaskKind {
             Self::Activate { record, .. } => record
                 .draft_acknowledgements
                 .iter()
-                .map(|acknowledgement| acknowledgement.member)
+                .map(|acknowledgement| acknowledgement.member_key)
                 .collect(),
         }
     }
@@ -100,7 +100,7 @@ struct RunningTask {
     id: u64,
     kind: AgentTaskKind,
     /// Whether an attempt has been given the adopted block. The block is fetched at most once.
-    has_adopted_block: bool,
+    has_fetched_adopted_block: bool,
     started_at: Now,
 }
 
@@ -141,7 +141,7 @@ impl SingleTaskSlot {
         let task = RunningTask {
             id: self.last_task_id,
             kind: work,
-            has_adopted_block: adopted_block.is_some(),
+            has_fetched_adopted_block: adopted_block.is_some(),
             started_at: now,
         };
 
@@ -168,7 +168,7 @@ impl SingleTaskSlot {
         }) = &outcome
             && let Some(block_hash) = task.kind.adopted_block_hash()
             && *base == head.next()
-            && !task.has_adopted_block
+            && !task.has_fetched_adopted_block
         {
             let fetch = AgentEffect::FetchBlock {
                 task_id,
@@ -192,11 +192,11 @@ impl SingleTaskSlot {
         block: Bytes,
     ) -> Option<AgentEffect> {
         let task = self.running_task.as_mut()?;
-        if task.id != task_id || task.has_adopted_block {
+        if task.id != task_id || task.has_fetched_adopted_block {
             return None;
         }
 
-        task.has_adopted_block = true;
+        task.has_fetched_adopted_block = true;
         Some(task.attempt(now, Some(block)))
     }
 

@@ -40,8 +40,8 @@ fn start(id: u8) -> RegistryStart {
 
 fn ballot(attempt: u64) -> Ballot {
     Ballot {
-        registry_start: start(1),
-        attempt,
+        opening_registry_run: start(1),
+        attempt_number: attempt,
     }
 }
 
@@ -49,10 +49,10 @@ fn height_start(height: u64) -> HeightStart {
     HeightStart {
         height: Height(height),
         validators: Arc::new(set(EPOCH.0, &[1, 2, 3, 4])),
-        consensus_params: None,
+        consensus_param_overrides: None,
         parent_builder: None,
         next_leader_named_by_parent: None,
-        previous_validators: None,
+        previous_epoch_validators: None,
         parent_certificate: None,
     }
 }
@@ -69,12 +69,12 @@ impl Bench {
             chain: chain(),
             key: key(1),
             volume: VolumeId([1; 16]),
-            incarnation: 1,
+            data_dir_start_count: 1,
             timing: ConsensusTiming::default(),
             leader_terms: LeaderTerms {
                 genesis_height: Origin::ZERO,
                 term_blocks: 1_000,
-                min_term_blocks: None,
+                min_blocks_before_handover: None,
             },
             max_block_bytes: 1_000,
             read_block_summary: |_| None,
@@ -98,16 +98,16 @@ impl Bench {
         validator.replay(MINUTE, height_start(5), Vec::new());
         let sees = LocalView {
             head_timestamp: 0,
-            wall_clock_s: 0,
+            wall_clock_unix_seconds: 0,
             stored_promises: PromisesToRegistry {
-                accepted_registry_start: Some(start(1)),
+                accepted_registry_run: Some(start(1)),
                 authority_generation: 0,
                 promised_ballot: Some(ballot(2)),
                 provisional_appointment: None,
             },
             last_obeyed_authority: axolotl_common::LastObeyedAuthority::default(),
-            validator_sets: Arc::new([(EPOCH, (*validators).clone())].into()),
-            admins_forbid_replacement: false,
+            recent_validator_sets: Arc::new([(EPOCH, (*validators).clone())].into()),
+            is_admin_replacement_forbidden: false,
             chain_authority_generation: 0,
             head: SealStatementHead {
                 height: Height(4),
@@ -115,12 +115,12 @@ impl Bench {
                 certificate: None,
                 epoch_of_next_block: EPOCH,
             },
-            validators,
+            next_block_validators: validators,
             newest_recovery_record: None,
             staged_draft: None,
             staged_adopted_block: None,
             volume_unfit_reason: None,
-            is_data_lost: false,
+            has_data_dir_vanished: false,
             forks: ForkSchedule::default(),
             params: axolotl_common::ParamsSchedule::default(),
             connected_peers: Vec::new(),
@@ -167,11 +167,11 @@ fn record(bench: &Bench, adopted: bool) -> EpochRecord {
     EpochRecord {
         number: Epoch(EPOCH.0 + 1),
         kind: RecordKind::Recovery,
-        predecessor_hash: bench.sees.validators.record_hash(),
+        predecessor_hash: bench.sees.next_block_validators.record_hash(),
         members: [1, 2, 5, 6].map(member).into(),
-        base_height: Height(if adopted { 5 } else { 4 }),
+        starts_after_height: Height(if adopted { 5 } else { 4 }),
         expiry_height: None,
-        handover: Some(Box::new(EpochHandover {
+        lost_epoch_handover: Some(Box::new(EpochHandover {
             ballot: ballot(3),
             seal_statements: Vec::new(),
             base_block_hash: Hash([if adopted { 5 } else { 4 }; 32]),
@@ -236,12 +236,12 @@ fn a_node_that_refuses_a_registry_command_stores_no_promise_and_does_not_stop_vo
         }),
         (
             "other_start",
-            |b| b.sees.stored_promises.accepted_registry_start = Some(start(2)),
+            |b| b.sees.stored_promises.accepted_registry_run = Some(start(2)),
             &seal(3),
         ),
         (
             "superseded",
-            |b| b.sees.validators = Arc::new(set(4, &[1, 2, 3, 4])),
+            |b| b.sees.next_block_validators = Arc::new(set(4, &[1, 2, 3, 4])),
             &seal(3),
         ),
         (
@@ -251,7 +251,7 @@ fn a_node_that_refuses_a_registry_command_stores_no_promise_and_does_not_stop_vo
         ),
         (
             "superseded",
-            |b| b.sees.validators = Arc::new(set(4, &[1, 2, 3, 4])),
+            |b| b.sees.next_block_validators = Arc::new(set(4, &[1, 2, 3, 4])),
             &stage,
         ),
         ("other_store", |_| {}, &|_| Directive::Meet {
@@ -266,7 +266,7 @@ fn a_node_that_refuses_a_registry_command_stores_no_promise_and_does_not_stop_vo
         }),
         (
             "second_record",
-            |b| b.sees.validators = Arc::new(set(4, &[1, 2, 3, 4])),
+            |b| b.sees.next_block_validators = Arc::new(set(4, &[1, 2, 3, 4])),
             &|bench| Directive::EpochRecord {
                 record: signed(record(bench, false)),
             },
@@ -297,10 +297,10 @@ fn a_node_that_refuses_a_registry_command_stores_no_promise_and_does_not_stop_vo
 fn a_validator_refuses_to_stop_voting_for_a_recovery_while_the_chain_may_be_alive() {
     let peer = |number| ConnectedPeer {
         key: key(number).public(),
-        height: Height(4),
+        head_height: Height(4),
         epoch: EPOCH,
-        sealed_epoch: None,
-        is_unfit: false,
+        highest_sealed_epoch: None,
+        is_unfit_to_vote: false,
     };
     let second = Duration::from_secs(1);
     let mut bench = Bench::new();
@@ -309,7 +309,7 @@ fn a_validator_refuses_to_stop_voting_for_a_recovery_while_the_chain_may_be_aliv
     let promises = |effect: &AgentEffect| matches!(effect, AgentEffect::PersistPromises(_));
     assert!(!agent_effects(refused.clone()).iter().any(promises));
     assert_eq!(refusal(refused), Some("veto_quorum"));
-    bench.sees.connected_peers[0].sealed_epoch = Some(EPOCH);
+    bench.sees.connected_peers[0].highest_sealed_epoch = Some(EPOCH);
     bench.sees.time_since_last_decision = Some(second);
     assert_eq!(refusal(bench.seal(3)), Some("veto_decided"));
     (bench.sees.time_since_last_decision, bench.sees.uptime) = (None, second);
@@ -344,7 +344,7 @@ fn a_node_persists_its_promises_before_answering_a_command_to_stop_voting_for_a_
         (said.promised_ballot, said.sealed_epoch),
         (Some(ballot(3)), Some(EPOCH))
     );
-    let sets = [(EPOCH, (*bench.sees.validators).clone())].into();
+    let sets = [(EPOCH, (*bench.sees.next_block_validators).clone())].into();
     assert_eq!(said.seal_statement.unwrap().check(&chain(), &sets), Ok(()));
 }
 
@@ -487,7 +487,7 @@ fn the_authority_is_reported_for_signing_two_records_with_one_number() {
         ..first.clone()
     };
     let in_force = ValidatorSet::new(&chain(), &first, QuorumRule::Byzantine);
-    bench.sees.validators = Arc::new(in_force);
+    bench.sees.next_block_validators = Arc::new(in_force);
     let gossip = |record| AgentEvent::RecordGossiped {
         from: key(2).public(),
         record: Box::new(record),
@@ -522,7 +522,7 @@ fn a_gossiped_record_padded_with_excess_signatures_is_ignored_without_verificati
     padded[0].draft_acknowledgements =
         vec![DraftAcknowledgement::new(&chain(), ballot(3), &hash, &key(2)); 9];
     padded[1].approvals.clone_from(&approvals);
-    padded[2].appointment = Some(Box::new(Appointment {
+    padded[2].authority_appointment = Some(Box::new(Appointment {
         authority_generation: 1,
         authority_key: key(99).public(),
         approvals: vec![approvals[0]; 16 + 64 + 1],
@@ -606,15 +606,15 @@ fn a_record_in_force_is_sent_again_while_a_peer_lacks_it() {
     let mut bench = Bench::new();
     let in_force = signed(record(&bench, false));
     let set = ValidatorSet::new(&chain(), &in_force.record, QuorumRule::Byzantine);
-    bench.sees.validators = Arc::new(set);
+    bench.sees.next_block_validators = Arc::new(set);
     bench.sees.newest_recovery_record = Some(Arc::new(in_force.clone()));
     let sent = [AgentEffect::GossipRecord(Arc::new(in_force))];
     let mut peer = ConnectedPeer {
         key: key(2).public(),
-        height: Height(4),
+        head_height: Height(4),
         epoch: EPOCH,
-        sealed_epoch: None,
-        is_unfit: false,
+        highest_sealed_epoch: None,
+        is_unfit_to_vote: false,
     };
     bench.sees.connected_peers = vec![peer];
     let mut now = MINUTE;
@@ -648,7 +648,7 @@ fn heartbeats_are_sent_only_while_the_empty_block_interval_is_long() {
         bench.validator.step(
             now,
             Input::BeginHeight(HeightStart {
-                consensus_params: limits,
+                consensus_param_overrides: limits,
                 ..height_start(height)
             }),
         );

@@ -184,7 +184,7 @@ impl AgentTurn<'_> {
         directive_epoch: Option<Epoch>,
         outcome: Result<DirectiveSuccess, DirectiveError>,
     ) {
-        recovery.newest_registry_start = self.promises.accepted_registry_start;
+        recovery.newest_registry_start = self.promises.accepted_registry_run;
         recovery.authority_generation = self.promises.authority_generation;
         recovery.promised_ballot = self.promises.promised_ballot;
         recovery.sealed_epoch = self.driver.sealed_epoch();
@@ -237,7 +237,7 @@ impl AgentTurn<'_> {
     /// take its seat without the change delay.
     fn check_may_stop(&self) -> Result<DirectiveSuccess, DirectiveError> {
         let own_key = self.config.identity.public();
-        let validators = &self.node_view.validators;
+        let validators = &self.node_view.next_block_validators;
         let authorities = &self.config.seat_change_rules.authorities;
 
         if authorities.may_stop(&own_key, validators) || mutant!(ValidatorStopped) {
@@ -329,14 +329,14 @@ impl AgentTurn<'_> {
         holders: Vec<PublicKey>,
         ticket: ReplyTicket,
     ) -> Result<(), DirectiveError> {
-        let in_force = self.node_view.validators.epoch();
+        let in_force = self.node_view.next_block_validators.epoch();
         if in_force >= draft.number {
             return Err(DirectiveError::DraftSuperseded {
                 current_epoch: in_force,
                 draft_epoch: draft.number,
             });
         }
-        if self.node_view.is_data_lost {
+        if self.node_view.has_data_dir_vanished {
             return Err(DirectiveError::DataLost);
         }
         if self.task_slot.is_busy() {
@@ -505,7 +505,7 @@ impl AgentTurn<'_> {
             tracing::warn!(
                 %epoch,
                 kind = ?signed.record.kind,
-                base = %signed.record.base_height,
+                base = %signed.record.starts_after_height,
                 "a recovery record is in force"
             );
             self.gossip_recovery_in_force();
@@ -585,7 +585,7 @@ impl AgentTurn<'_> {
             tracing::error!(%from, "{why}");
         }
 
-        let is_epoch_reached = signed.record.number <= self.node_view.validators.epoch();
+        let is_epoch_reached = signed.record.number <= self.node_view.next_block_validators.epoch();
         if is_epoch_reached
             || self.task_slot.is_busy()
             || self.is_restart_by_authority_alone(&signed)
@@ -599,7 +599,7 @@ impl AgentTurn<'_> {
                 record: Arc::new(signed),
                 source: RecordSender::Gossip(from, ticket),
             });
-        } else if signed.may_have_other_owners(&self.node_view.validators) {
+        } else if signed.may_have_other_owners(&self.node_view.next_block_validators) {
             // Owners that this node does not know yet may have appointed the signer, so the failed
             // signature check proves nothing against the peer.
             self.report_judgement(ticket, GossipJudgement::Ignore);
@@ -616,7 +616,7 @@ impl AgentTurn<'_> {
     /// Returns the authority that signed the record, if it is an authority of this chain.
     fn signing_authority(&self, signed: &SignedRecord) -> Option<Authority> {
         let authorities = &self.config.seat_change_rules.authorities;
-        authorities.signer_among(self.chain, &self.node_view.validator_sets, signed)
+        authorities.signer_among(self.chain, &self.node_view.recent_validator_sets, signed)
     }
 
     fn is_authentic(&self, signed: &SignedRecord) -> bool {
@@ -634,17 +634,18 @@ impl AgentTurn<'_> {
                 .authorities
                 .offline_keys
                 .is_none()
-            && signed.record.base_height >= self.node_view.head.height
+            && signed.record.starts_after_height >= self.node_view.head.height
             && !mutant!(RestartAlone)
     }
 
     fn is_in_force(&self, signed: &SignedRecord) -> bool {
-        self.node_view.validators.record_hash() == signed.record.hash(self.chain)
+        self.node_view.next_block_validators.record_hash() == signed.record.hash(self.chain)
     }
 
     /// Returns whether the record has the same number as the record in force, but other contents.
     fn conflicts_with_record_in_force(&self, signed: &SignedRecord) -> bool {
-        signed.record.number == self.node_view.validators.epoch() && !self.is_in_force(signed)
+        signed.record.number == self.node_view.next_block_validators.epoch()
+            && !self.is_in_force(signed)
     }
 
     /// Reports that the authority has signed a second record with the number of the one in force,
@@ -748,7 +749,7 @@ fn last_epoch_ended_by(draft: &EpochRecord) -> Epoch {
 /// mutant that disables fencing uses them.
 fn promises_that_admit(ballot: &Ballot) -> PromisesToRegistry {
     PromisesToRegistry {
-        accepted_registry_start: Some(ballot.registry_start),
+        accepted_registry_run: Some(ballot.opening_registry_run),
         ..PromisesToRegistry::default()
     }
 }

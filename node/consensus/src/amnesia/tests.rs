@@ -89,10 +89,10 @@ fn start(height: u64, members: &[u8]) -> HeightStart {
     HeightStart {
         height: Height(height),
         validators: set(0, members).into(),
-        consensus_params: None,
+        consensus_param_overrides: None,
         parent_builder: None,
         next_leader_named_by_parent: None,
-        previous_validators: None,
+        previous_epoch_validators: None,
         parent_certificate: None,
     }
 }
@@ -100,9 +100,9 @@ fn start(height: u64, members: &[u8]) -> HeightStart {
 fn blank(from: u8, head: u64, is_unfit: bool) -> AmnesiaCheckAnswer {
     AmnesiaCheckAnswer {
         from: key(from).public(),
-        highest_vote: None,
+        highest_vote_of_asker: None,
         head_height: Height(head),
-        is_unfit,
+        may_have_lost_votes: is_unfit,
     }
 }
 

@@ -42,7 +42,10 @@ fn no_validator_is_missing_before_the_first_vote_arrives() {
     let attendance = attendance();
     for validator in 1..=4 {
         let last = of(&attendance, validator);
-        assert_eq!((last.height, last.last_seen_at), (Height(9), ms(0)));
+        assert_eq!(
+            (last.highest_voted_height, last.last_seen_at),
+            (Height(9), ms(0))
+        );
         assert_eq!(
             (last.behind_others_since, last.behind_this_node_since),
             (None, None)
@@ -106,7 +109,7 @@ fn a_validator_behind_the_others_is_missing_until_it_catches_up() {
     assert_eq!(missing(&attendance), [None, None, None]);
     // A late vote does not reset this.
     attendance.note_vote(ms(600), &vote(4, 10, Some(1)));
-    assert_eq!(of(&attendance, 4).height, Height(11));
+    assert_eq!(of(&attendance, 4).highest_voted_height, Height(11));
     assert_eq!(missing(&attendance), [None, None, None]);
 }
 
@@ -133,7 +136,7 @@ fn a_vote_for_a_height_far_ahead_does_not_mark_other_validators_as_missing() {
         attendance.note_vote(ms(50), &vote(validator, 10, Some(1)));
     }
     attendance.note_vote(ms(100), &vote(2, u64::MAX >> 1, Some(1)));
-    assert_eq!(of(&attendance, 2).height, Height(10));
+    assert_eq!(of(&attendance, 2).highest_voted_height, Height(10));
     for validator in 3..=4 {
         assert_eq!(of(&attendance, validator).behind_others_since, None);
     }
@@ -176,7 +179,7 @@ fn a_new_epoch_keeps_remaining_validators_adds_new_ones_and_drops_the_rest() {
     assert_eq!(of(&attendance, 4).behind_others_since, Some(ms(100)));
     let newcomer = of(&attendance, 5);
     assert_eq!(
-        (newcomer.height, newcomer.last_seen_at),
+        (newcomer.highest_voted_height, newcomer.last_seen_at),
         (Height(10), ms(200))
     );
     assert_eq!(newcomer.behind_others_since, None);

@@ -232,7 +232,7 @@ impl TendermintCore {
         let mut handler = LibraryEffectHandler {
             committee: &self.committee,
             signer,
-            prevote_despite_lock,
+            mutant_prevote_despite_lock: prevote_despite_lock,
             events: Vec::new(),
             error: None,
         };
@@ -346,7 +346,7 @@ struct LibraryEffectHandler<'a> {
     committee: &'a Committee,
     signer: &'a mut ConsensusSigner,
     /// The block that the `LockIgnored` mutant prevotes for instead of nil. `None` in the product.
-    prevote_despite_lock: Option<Hash>,
+    mutant_prevote_despite_lock: Option<Hash>,
     /// The events for the driver so far.
     events: Vec<CoreEvent>,
     /// A fatal error, which [`TendermintCore::apply`] returns once the library has finished with the input.
@@ -511,7 +511,7 @@ impl LibraryEffectHandler<'_> {
     /// gets a placeholder that fails verification.
     fn sign_vote(&mut self, mut vote: Vote) -> SignedVote {
         if vote.kind == VoteKind::Prevote {
-            vote.block_hash = vote.block_hash.or(self.prevote_despite_lock);
+            vote.block_hash = vote.block_hash.or(self.mutant_prevote_despite_lock);
         }
 
         let result = self.signer.sign_vote(vote);

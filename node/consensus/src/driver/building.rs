@@ -47,7 +47,7 @@ impl Driver {
             // Until the next such round is allowed, every block will be empty, so delay this one.
             let propose_timeout = timeout(&self.config.timing, TimerKind::Propose, round);
             let max_delay = propose_timeout / EMPTY_BLOCK_DELAY_DIVISOR;
-            let until_heavy_round = self.heavy_rounds.pause_left(self.now);
+            let until_heavy_round = self.heavy_round_limiter.pause_left(self.now);
             delay = delay.max(until_heavy_round.min(max_delay));
         }
 
@@ -80,7 +80,7 @@ impl Driver {
         }
 
         current.round_of_running_build = Some(round);
-        current.block_started_at = Some(self.now);
+        current.latest_block_build_started_at = Some(self.now);
         self.block_pacer.note_build_started(self.now);
 
         let height = current.height_start.height;
@@ -89,7 +89,7 @@ impl Driver {
             round,
             execution_time_budget: self.build_budget.in_round(round),
             allows_heavy_transaction: round == Round(0)
-                && self.heavy_rounds.may_lead(self.now, height),
+                && self.heavy_round_limiter.may_lead(self.now, height),
             // The `Validator` that owns this driver fills in the pending epoch record, if any.
             record: None,
             next_leader: successor,
@@ -127,10 +127,10 @@ impl Driver {
 
         // Heavy rounds are rate-limited. Otherwise a Byzantine leader could stall the chain by
         // announcing a heavy block at every height.
-        if !self.heavy_rounds.may_follow(self.now, height) {
+        if !self.heavy_round_limiter.may_follow(self.now, height) {
             return Ok(());
         }
-        self.heavy_rounds.start(self.now, height);
+        self.heavy_round_limiter.start(self.now, height);
 
         // A propose timer that is already running has the ordinary timeout. Replace it.
         if self.is_timer_set(TimerKind::Propose, Round(0)) {
@@ -143,7 +143,7 @@ impl Driver {
     /// Gives up a heavy block, which needs the extended timeouts of round 0, if that round has
     /// ended without a decision.
     pub(super) fn review_heavy_round(&mut self) {
-        let has_failed = self.heavy_rounds.is_running() && self.round() > Some(Round(0));
+        let has_failed = self.heavy_round_limiter.is_running() && self.round() > Some(Round(0));
         if !has_failed {
             return;
         }
@@ -151,7 +151,7 @@ impl Driver {
             return;
         };
 
-        self.heavy_rounds.fail(self.now);
+        self.heavy_round_limiter.fail(self.now);
         if mutant!(HeavyBlockKept) {
             return;
         }

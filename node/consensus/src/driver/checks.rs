@@ -231,7 +231,7 @@ impl Driver {
             return Ok(());
         };
         let execution_time = self.now.saturating_sub(check.started_at);
-        current.longest_execution = current.longest_execution.max(execution_time);
+        current.longest_execution_in_round = current.longest_execution_in_round.max(execution_time);
 
         // The block may have been evicted during its execution, to make room for other blocks.
         let Some(body) = current.proposed_bodies.get_mut(&block) else {
@@ -312,7 +312,7 @@ impl CurrentHeight {
             .as_ref()
             .map_or(Duration::ZERO, |check| now.saturating_sub(check.started_at));
         let longest_execution =
-            unfinished_execution.max(std::mem::take(&mut self.longest_execution));
+            unfinished_execution.max(std::mem::take(&mut self.longest_execution_in_round));
 
         let Some(ended_round) = self.round_at_last_check_review else {
             return;
@@ -321,7 +321,7 @@ impl CurrentHeight {
         // Raise nothing if less than a quorum took part: such a round would have failed however
         // long its timeouts were.
         let other_participants = self
-            .highest_round_seen
+            .highest_round_by_validator
             .iter()
             .filter(|(validator, round)| **round >= ended_round && *validator != me)
             .count();

@@ -46,14 +46,14 @@ impl Driver {
         // A block with a heavy (very slow) transaction gets extra time in round 0. For any other
         // block, the extension is zero.
         let heavy_extension = match (kind, round) {
-            (TimerKind::Propose, Round(0)) => self.heavy_rounds.time_left(self.now),
+            (TimerKind::Propose, Round(0)) => self.heavy_round_limiter.time_left(self.now),
             // A validator whose prevote is needed may take twice as long as the others to execute
             // the block. So add the time that the round has taken so far, but no more than is left
             // of the heavy round's time limit.
             (TimerKind::Prevote, Round(0)) => self
-                .heavy_rounds
+                .heavy_round_limiter
                 .elapsed(self.now)
-                .min(self.heavy_rounds.time_left(self.now)),
+                .min(self.heavy_round_limiter.time_left(self.now)),
             _ => Duration::ZERO,
         };
 
@@ -97,7 +97,7 @@ impl Driver {
                 .max(min_step_timeout)
         });
 
-        step_timeouts.iter().sum::<Duration>() + self.heavy_rounds.time_left(self.now)
+        step_timeouts.iter().sum::<Duration>() + self.heavy_round_limiter.time_left(self.now)
     }
 
     /// Returns the successor to name in this node's block, if the leader's term allows one.

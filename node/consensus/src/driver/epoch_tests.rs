@@ -18,12 +18,12 @@ fn config(number: u8) -> ConsensusConfig {
         chain: chain(),
         key: key(number),
         volume: VolumeId([number; 16]),
-        incarnation: 1,
+        data_dir_start_count: 1,
         timing: ConsensusTiming::default(),
         leader_terms: LeaderTerms {
             genesis_height: Origin::ZERO,
             term_blocks: 1_000,
-            min_term_blocks: None,
+            min_blocks_before_handover: None,
         },
         max_block_bytes: 1_000,
         read_block_summary: |_| None,
@@ -39,10 +39,10 @@ fn start(
     HeightStart {
         height: Height(height),
         validators: Arc::clone(validators),
-        consensus_params: None,
+        consensus_param_overrides: None,
         parent_builder: Some(key(builder).public()),
         next_leader_named_by_parent: None,
-        previous_validators: previous.cloned(),
+        previous_epoch_validators: previous.cloned(),
         parent_certificate: None,
     }
 }
@@ -124,9 +124,9 @@ fn a_validator_signs_nothing_in_an_epoch_that_binds_its_key_to_another_data_volu
             kind: RecordKind::Planned,
             predecessor_hash: Hash([0; 32]),
             members: members.to_vec(),
-            base_height: Height(0),
+            starts_after_height: Height(0),
             expiry_height: None,
-            handover: None,
+            lost_epoch_handover: None,
             ownership: None,
         };
         let rule = QuorumRule::Byzantine;

@@ -91,7 +91,9 @@ impl Driver {
                     }
                     self.note_own_vote(vote);
                 }
-                LogEntry::Seal => self.sealed_epoch = self.sealed_epoch.max(Some(record.epoch)),
+                LogEntry::Seal => {
+                    self.highest_sealed_epoch = self.highest_sealed_epoch.max(Some(record.epoch));
+                }
                 _ => {}
             }
         }
@@ -123,7 +125,7 @@ impl Driver {
             }
 
             if mutant!(SealDropped) && current.height_start.height.next() < start.height {
-                self.sealed_epoch = None;
+                self.highest_sealed_epoch = None;
             }
         }
         self.cancel_build_and_check();
@@ -171,7 +173,7 @@ impl Driver {
 
     /// Cancels the build and the execution that are under way, and ends a heavy round.
     pub(super) fn cancel_build_and_check(&mut self) {
-        self.heavy_rounds.end(self.now);
+        self.heavy_round_limiter.end(self.now);
         self.cancel_check();
 
         if let Some(current) = &mut self.current_height
@@ -193,7 +195,7 @@ impl Driver {
         let height = start.height;
 
         // An epoch record may have changed the chain's parameters.
-        if let Some(limits) = start.consensus_params {
+        if let Some(limits) = start.consensus_param_overrides {
             self.config.timing.min_block_interval_ms = limits.min_block_interval_ms;
             self.config.timing.empty_block_interval_ms = limits.empty_block_interval_ms;
             self.build_budget
@@ -210,8 +212,10 @@ impl Driver {
         if let Some(head_certificate) = &start.parent_certificate {
             self.amnesia_check.note_head(now, head_certificate);
         }
-        self.highest_votes
-            .retain_recent_validators(&start.validators, start.previous_validators.as_deref());
+        self.highest_votes.retain_recent_validators(
+            &start.validators,
+            start.previous_epoch_validators.as_deref(),
+        );
         self.attendance.enter_height(now, height, &start.validators);
         self.latencies.retain_validators(&start.validators);
         self.validators_suspected_down
@@ -226,7 +230,7 @@ impl Driver {
             .current_height
             .as_ref()
             .filter(|previous| previous.height_start.height.next() == height)
-            .and_then(|previous| previous.block_started_at);
+            .and_then(|previous| previous.latest_block_build_started_at);
 
         // A block that was built in the previous epoch may be invalid in the new one, even at the
         // same height. Only the mutant carries such a block over.
@@ -240,8 +244,8 @@ impl Driver {
         self.current_height = Some(CurrentHeight {
             height_start: start,
             entered_at: now,
-            block_started_at: None,
-            parent_started_at,
+            latest_block_build_started_at: None,
+            parent_build_started_at: parent_started_at,
             committee,
             core,
             phase: HeightPhase::AwaitingAmnesiaCheck(records),
@@ -254,10 +258,10 @@ impl Driver {
             equivocating_proposers: BTreeSet::new(),
             running_block_check: None,
             round_at_last_check_review: None,
-            longest_execution: Duration::ZERO,
+            longest_execution_in_round: Duration::ZERO,
             was_executing_at_first_timeout: false,
             min_step_timeout: Duration::ZERO,
-            highest_round_seen: BTreeMap::new(),
+            highest_round_by_validator: BTreeMap::new(),
             proposals_in_core: BTreeSet::new(),
             round_awaiting_own_proposal: None,
             round_of_running_build: None,
@@ -383,7 +387,7 @@ impl Driver {
         let pause = self.pause_before_first_round();
         if pause.is_zero() {
             self.start_or_wait_for_work()
-        } else if self.has_pending_work && self.may_skip_pause() {
+        } else if self.has_content_for_block && self.may_skip_pause() {
             self.start_if_idle()
         } else {
             self.set_timer(TimerKind::NextBlock, Round(0), pause);
@@ -405,7 +409,7 @@ impl Driver {
 
     /// Records whether there is work. Work starts the first round, unless it must await the pause.
     pub(super) fn on_work(&mut self, has_work: bool) -> Result<(), FatalError> {
-        self.has_pending_work = has_work;
+        self.has_content_for_block = has_work;
 
         let is_pausing = self.is_timer_set(TimerKind::NextBlock, Round(0));
         if has_work && (!is_pausing || self.may_skip_pause()) {
@@ -443,14 +447,14 @@ impl Driver {
         // The leader may shorten the pause, so only the leader knows how long it really was.
         // Another node records a pause only if no transaction waits, which shows that the chain is
         // idle.
-        let can_assess_pause = self.may_shorten_pause() || !self.has_pending_work;
+        let can_assess_pause = self.may_shorten_pause() || !self.has_content_for_block;
 
         if can_assess_pause && let Some(current) = &self.current_height {
             // Count only transactions that arrived after the last block's build began. One that the
             // block left out would look like an early arrival in every pause. The leader would then
             // skip all pauses, and retry that transaction in a tight loop for ever.
             let last_arrival = self.now.saturating_sub(self.time_since_last_transaction);
-            let has_new_work = self.has_pending_work
+            let has_new_work = self.has_content_for_block
                 && !self.has_only_heavy_transactions
                 && self.block_pacer.is_after_last_block_start(last_arrival);
 
@@ -470,7 +474,7 @@ impl Driver {
     /// from its proposal. So their timeouts do not run while the leader still pauses, and every
     /// block brings their clocks back in step.
     fn rest_of_block_period(&self) -> Option<Duration> {
-        let started_at = self.current_height.as_ref()?.parent_started_at?;
+        let started_at = self.current_height.as_ref()?.parent_build_started_at?;
         let ends_at = started_at + self.block_period()?;
         (!mutant!(BuildingOutsidePeriod)).then(|| ends_at.saturating_sub(self.now))
     }
@@ -490,18 +494,18 @@ impl Driver {
         let gas_limit = self.current_height.as_ref().and_then(|current| {
             current
                 .height_start
-                .consensus_params?
+                .consensus_param_overrides?
                 .gas_limit_if_fee_is_fixed
         });
         let batch_gas = self
             .block_pacer
-            .batch_gas(self.backlog_transactions, gas_limit);
+            .batch_gas(self.txpool_backlog_count, gas_limit);
         self.block_pacer.pause(self.now, batch_gas, full_pause)
     }
 
     /// Starts the first round if a block is needed now, or else sets the timer for an empty block.
     fn start_or_wait_for_work(&mut self) -> Result<(), FatalError> {
-        if self.has_pending_work || self.is_transferring_leadership() {
+        if self.has_content_for_block || self.is_transferring_leadership() {
             return self.start_if_idle();
         }
 
@@ -631,7 +635,7 @@ impl Driver {
             return Ok(());
         }
 
-        if let Some(signed) = answer.highest_vote {
+        if let Some(signed) = answer.highest_vote_of_asker {
             // An answer with a forged vote must not count towards passing the check.
             let is_genuine = || signed.vote.validator == me && self.signer.verify_vote(&signed);
             if self.amnesia_check.is_asking() && !is_genuine() {
@@ -666,8 +670,11 @@ impl Driver {
     /// Records a position that the chain has provably reached, and stops signing if the chain has
     /// passed the current height.
     pub(super) fn raise_frontier(&mut self, proven: Frontier) {
-        if self.frontier.is_none_or(|known| proven.is_beyond(&known)) {
-            self.frontier = Some(proven);
+        if self
+            .highest_proven_position
+            .is_none_or(|known| proven.is_beyond(&known))
+        {
+            self.highest_proven_position = Some(proven);
         }
 
         if !self.is_behind_frontier() {

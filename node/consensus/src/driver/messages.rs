@@ -168,7 +168,7 @@ impl Driver {
 
         let is_new_proposal = current.proposals_in_core.insert(ProposalKey::of(&proposal));
         if is_new_proposal {
-            current.block_started_at = Some(self.now);
+            current.latest_block_build_started_at = Some(self.now);
             self.feed_core(CoreInput::Entry(LogEntry::Proposal(signed)))?;
         }
 
@@ -234,7 +234,10 @@ impl Driver {
             return;
         };
 
-        let highest_round = current.highest_round_seen.entry(*author).or_default();
+        let highest_round = current
+            .highest_round_by_validator
+            .entry(*author)
+            .or_default();
         *highest_round = (*highest_round).max(message.round());
         self.validators_suspected_down.remove(author);
     }

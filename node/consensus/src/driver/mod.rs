@@ -148,10 +148,10 @@ struct CurrentHeight {
     entered_at: Now,
     /// The latest time at which a block of this height is known to have started: when this node
     /// started to build one, or when another validator's proposal arrived.
-    block_started_at: Option<Now>,
-    /// The last value of `block_started_at` at the height below, from which the block period runs.
+    latest_block_build_started_at: Option<Now>,
+    /// The last value of `latest_block_build_started_at` at the height below, from which the block period runs.
     /// `None` if this node did not take part in that height.
-    parent_started_at: Option<Now>,
+    parent_build_started_at: Option<Now>,
     committee: Committee,
     core: TendermintCore,
     phase: HeightPhase,
@@ -180,14 +180,14 @@ struct CurrentHeight {
     /// The core's round when [`Driver::review_checks`] last ran.
     round_at_last_check_review: Option<Round>,
     /// Duration of the longest execution that ended in the current round.
-    longest_execution: Duration,
+    longest_execution_in_round: Duration,
     /// Whether a block was still being built or executed at the propose timeout of round 0.
     was_executing_at_first_timeout: bool,
     /// Lower bound of the propose, prevote and precommit timeouts. Slow executions raise it: see
     /// [`checks`].
     min_step_timeout: Duration,
     /// For each validator, the highest round of this height in which it sent a message.
-    highest_round_seen: BTreeMap<PublicKey, Round>,
+    highest_round_by_validator: BTreeMap<PublicKey, Round>,
     /// Proposals that the core has received. Further copies are not passed to the core.
     proposals_in_core: BTreeSet<ProposalKey>,
 
@@ -227,11 +227,11 @@ pub struct Driver {
     /// The last vote that this node signed, as far back as its log goes.
     last_own_vote: Option<SignedVote>,
     /// The highest epoch that this node has sealed. The seal covers all earlier epochs too.
-    sealed_epoch: Option<Epoch>,
+    highest_sealed_epoch: Option<Epoch>,
     /// The highest epoch that this node has provably sealed although its log lacks the seal.
     lost_seal_epoch: Option<Epoch>,
     /// The highest position that a verified certificate or epoch record proves.
-    frontier: Option<Frontier>,
+    highest_proven_position: Option<Frontier>,
     /// Whether the registry has found this site to be an old copy of a chain that has continued
     /// elsewhere. See [`Input::HeldAsOldCopy`].
     is_voting_forbidden_as_old_copy: bool,
@@ -242,12 +242,12 @@ pub struct Driver {
     active_timers: BTreeSet<TimerId>,
 
     /// Whether anything waits for a block, such as a transaction or an epoch record.
-    has_pending_work: bool,
+    has_content_for_block: bool,
     /// Whether everything that waits for a block is a heavy transaction.
     has_only_heavy_transactions: bool,
-    heavy_rounds: HeavyTransactionRounds,
+    heavy_round_limiter: HeavyTransactionRounds,
     /// Number of executable transactions that the last block left in the txpool.
-    backlog_transactions: usize,
+    txpool_backlog_count: usize,
     /// Time since a transaction last became executable, as reported at the end of a pause.
     time_since_last_transaction: Duration,
     /// Whether this node is about to stop.
@@ -296,16 +296,16 @@ impl Driver {
             latencies: ValidatorLatencies::new(config.key.public()),
             validators_suspected_down: BTreeSet::new(),
             last_own_vote: None,
-            sealed_epoch: None,
+            highest_sealed_epoch: None,
             lost_seal_epoch: None,
-            frontier: None,
+            highest_proven_position: None,
             is_voting_forbidden_as_old_copy: false,
             sync_trigger: SyncTrigger::default(),
             active_timers: BTreeSet::new(),
-            has_pending_work: false,
+            has_content_for_block: false,
             has_only_heavy_transactions: false,
-            heavy_rounds: HeavyTransactionRounds::default(),
-            backlog_transactions: 0,
+            heavy_round_limiter: HeavyTransactionRounds::default(),
+            txpool_backlog_count: 0,
             time_since_last_transaction: Duration::ZERO,
             is_shutting_down: false,
             build_budget: BlockBuildTimeBudget::new(&config.timing),
@@ -397,7 +397,7 @@ impl Driver {
         };
 
         if self
-            .heavy_rounds
+            .heavy_round_limiter
             .started_at_height(current.height_start.height)
         {
             current.min_step_timeout.max(HEAVY_TIMEOUT)
@@ -408,7 +408,7 @@ impl Driver {
 
     /// Returns whether the current round waits for a heavy block.
     pub fn is_heavy_round(&self) -> bool {
-        self.heavy_rounds.is_running()
+        self.heavy_round_limiter.is_running()
     }
 
     /// Returns the proposer of the current round, or of round 0 if no round has started.
@@ -428,7 +428,7 @@ impl Driver {
             height: self.height()?,
             proposer: self.proposer()?,
             max_block_bytes: self.config.max_block_bytes,
-            time_limit: self.execution_time_limit(self.round().unwrap_or_default()),
+            execution_time_limit: self.execution_time_limit(self.round().unwrap_or_default()),
         })
     }
 
@@ -459,7 +459,8 @@ impl Driver {
 
     /// Returns how far this node's head is behind the frontier.
     fn gap_to_frontier(&self) -> FrontierGap {
-        let (Some(current), Some(frontier)) = (&self.current_height, self.frontier) else {
+        let (Some(current), Some(frontier)) = (&self.current_height, self.highest_proven_position)
+        else {
             return FrontierGap::None;
         };
 
@@ -607,7 +608,7 @@ impl Driver {
     /// Returns the block period of the current height, if it has one.
     fn block_period(&self) -> Option<Duration> {
         let current = self.current_height.as_ref()?;
-        current.height_start.consensus_params?.block_period
+        current.height_start.consensus_param_overrides?.block_period
     }
 
     fn is_decided(&self) -> bool {
@@ -655,7 +656,7 @@ impl Driver {
                 self.on_only_heavy_work(has_only_heavy_work);
             }
             Input::HeavyBlock { height, builder } => self.start_heavy_round(height, builder)?,
-            Input::Backlog(transactions) => self.backlog_transactions = transactions,
+            Input::Backlog(transactions) => self.txpool_backlog_count = transactions,
             Input::TimeSinceLastTransaction(duration) => {
                 self.time_since_last_transaction = duration;
             }
@@ -818,7 +819,7 @@ impl Driver {
         // Gossip drops a message that it has seen before, so each broadcast gets a unique number.
         // The counter makes it unique within this process, and the incarnation across restarts.
         self.broadcast_count = self.broadcast_count.wrapping_add(1);
-        let copy = (self.config.incarnation << 32) | u64::from(self.broadcast_count);
+        let copy = (self.config.data_dir_start_count << 32) | u64::from(self.broadcast_count);
 
         self.effects.push(Effect::Broadcast(Message {
             gossip_dedup_nonce: copy,

@@ -224,7 +224,7 @@ fn a_recovery_statement_reports_the_same_lock_and_votes_after_a_restart() {
     let sets: ValidatorSets = [(EPOCH, (*bench.set).clone())].into();
     assert_eq!(statement.check(&chain(), &sets), Ok(()));
     assert_eq!(statement.author, key(1).public());
-    assert_eq!(statement.volume, VolumeId([1; 16]));
+    assert_eq!(statement.volume_id, VolumeId([1; 16]));
     assert_eq!(
         (statement.sealed_epoch, statement.ballot),
         (EPOCH, ballot())

@@ -65,7 +65,9 @@ impl Driver {
             return Vec::new();
         };
 
-        let is_new_seal = self.sealed_epoch.is_none_or(|sealed| sealed < epoch);
+        let is_new_seal = self
+            .highest_sealed_epoch
+            .is_none_or(|sealed| sealed < epoch);
         if is_new_seal {
             if !mutant!(SealNotLogged) {
                 self.effects.push(Effect::Append(LogRecord {
@@ -74,7 +76,7 @@ impl Driver {
                     entry: LogEntry::Seal,
                 }));
             }
-            self.sealed_epoch = Some(epoch);
+            self.highest_sealed_epoch = Some(epoch);
 
             // Stop the current height only if the seal covers the current epoch. A seal of an
             // earlier epoch leaves it running.
@@ -85,14 +87,14 @@ impl Driver {
 
         // Report the highest sealed epoch, which may be above the requested one.
         self.effects.push(Effect::Sealed {
-            epoch: self.sealed_epoch.unwrap_or(epoch),
+            epoch: self.highest_sealed_epoch.unwrap_or(epoch),
         });
         self.finish_turn(Ok(()))
     }
 
     /// Returns the highest sealed epoch. All earlier epochs are sealed too.
     pub fn sealed_epoch(&self) -> Option<Epoch> {
-        self.sealed_epoch
+        self.highest_sealed_epoch
     }
 
     /// Returns the highest epoch whose seal is missing from the log, although other nodes hold this
@@ -145,7 +147,7 @@ impl Driver {
 
         Ok(SealStatement {
             author: me,
-            volume: self.config.volume,
+            volume_id: self.config.volume,
             sealed_epoch: epoch,
             ballot,
             head_height: head.height,
@@ -183,8 +185,10 @@ impl Driver {
 
     /// Returns whether the epoch of the current height is sealed.
     pub(super) fn is_sealed(&self) -> bool {
-        self.epoch()
-            .is_some_and(|epoch| self.sealed_epoch.is_some_and(|sealed| epoch <= sealed))
+        self.epoch().is_some_and(|epoch| {
+            self.highest_sealed_epoch
+                .is_some_and(|sealed| epoch <= sealed)
+        })
     }
 
     /// Stops all activity at the current height, and saves the lock. The node must have sealed the
@@ -235,7 +239,7 @@ impl Driver {
         now: Now,
         note: &SignedSealNote,
     ) -> Result<(), FatalError> {
-        let highest_known_seal = self.sealed_epoch.max(self.lost_seal_epoch);
+        let highest_known_seal = self.highest_sealed_epoch.max(self.lost_seal_epoch);
         if highest_known_seal.is_some_and(|known| note.sealed_epoch <= known) {
             return Ok(());
         }

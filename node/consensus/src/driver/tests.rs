@@ -38,12 +38,12 @@ fn config(number: u8) -> ConsensusConfig {
         chain: chain(),
         key: key(number),
         volume: VolumeId([number; 16]),
-        incarnation: 1,
+        data_dir_start_count: 1,
         timing: ConsensusTiming::default(),
         leader_terms: LeaderTerms {
             genesis_height: Origin::ZERO,
             term_blocks: 1_000,
-            min_term_blocks: None,
+            min_blocks_before_handover: None,
         },
         max_block_bytes: 1_000,
         read_block_summary: summary,
@@ -54,10 +54,10 @@ fn start(height: u64, validators: &Arc<ValidatorSet>, builder: Option<PublicKey>
     HeightStart {
         height: Height(height),
         validators: Arc::clone(validators),
-        consensus_params: None,
+        consensus_param_overrides: None,
         parent_builder: builder,
         next_leader_named_by_parent: None,
-        previous_validators: None,
+        previous_epoch_validators: None,
         parent_certificate: None,
     }
 }
@@ -408,7 +408,7 @@ fn a_changed_block_size_limit_and_block_interval_apply_from_their_activation_hei
         gas_limit_if_fee_is_fixed: None,
     });
     let next = HeightStart {
-        consensus_params: limits,
+        consensus_param_overrides: limits,
         ..start(6, &set, None)
     };
     let effects = driver.step(Now::ZERO, Input::BeginHeight(next));
@@ -451,7 +451,7 @@ fn a_txpool_backlog_lengthens_the_pause_between_blocks_only_with_a_fixed_fee() {
         driver.block_pacer.note_build_started(ms(100));
         driver.block_pacer.note_block_built(10, 10_000_000);
         let mut next = start(6, &set, Some(key(1).public()));
-        next.consensus_params = Some(crate::ConsensusParams {
+        next.consensus_param_overrides = Some(crate::ConsensusParams {
             min_block_interval_ms: 0,
             block_period: None,
             empty_block_interval_ms: 5_000,
@@ -543,7 +543,7 @@ fn a_leader_that_shuts_down_names_a_successor_without_waiting_for_work() {
     let mut net = Loopback::new(4, 20);
     net.run();
     let leader = &mut net.drivers[0];
-    leader.config.leader_terms.min_term_blocks = Some(1);
+    leader.config.leader_terms.min_blocks_before_handover = Some(1);
     leader.step(Now::ZERO, Input::HasWork(false));
     leader.step(Now::ZERO, Input::PrepareToStop);
     for (height, builder, leads) in [(21, 1, true), (22, 2, false)] {
@@ -709,7 +709,7 @@ fn replaying_the_log_resends_the_same_votes_as_messages_that_gossip_treats_as_ne
     // Restarted, with every prefix of the log.
     for survived in 0..=records.len() {
         let mut config = config(1);
-        config.incarnation = 2;
+        config.data_dir_start_count = 2;
         let mut driver = Driver::new(config);
         let kept = records[..survived].to_vec();
         let leader = Some(key(2).public());

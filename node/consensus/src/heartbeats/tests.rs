@@ -17,7 +17,7 @@ fn idle_validator() -> (Heartbeats, Driver) {
         chain: chain(),
         key: key(1),
         volume: VolumeId([1; 16]),
-        incarnation: 1,
+        data_dir_start_count: 1,
         timing: ConsensusTiming {
             empty_block_interval_ms: 60_000,
             ..ConsensusTiming::default()
@@ -25,7 +25,7 @@ fn idle_validator() -> (Heartbeats, Driver) {
         leader_terms: LeaderTerms {
             genesis_height: Origin::ZERO,
             term_blocks: 1_000,
-            min_term_blocks: None,
+            min_blocks_before_handover: None,
         },
         max_block_bytes: 1_000,
         read_block_summary: |_| None,
@@ -35,10 +35,10 @@ fn idle_validator() -> (Heartbeats, Driver) {
     let start = HeightStart {
         height: Height(5),
         validators: Arc::new(set(0, &[1, 2, 3, 4])),
-        consensus_params: None,
+        consensus_param_overrides: None,
         parent_builder: None,
         next_leader_named_by_parent: None,
-        previous_validators: None,
+        previous_epoch_validators: None,
         parent_certificate: None,
     };
     driver.replay(Now::ZERO, start, Vec::new());

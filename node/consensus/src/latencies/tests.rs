@@ -131,13 +131,13 @@ fn measurements_of_validators_that_left_the_set_are_dropped() {
     // From 4 by way of 2, rather than straight.
     assert_eq!(vote, Some(ms(80 + EXECUTION + 40 - 120)));
     latencies.retain_validators(&set(1, &[1, 2]));
-    assert_eq!(latencies.prevote_delays.len(), 2);
+    assert_eq!(latencies.prevote_delays_by_leader.len(), 2);
     assert!(
         latencies
-            .prevote_delays
+            .prevote_delays_by_leader
             .values()
             .all(|votes| votes.len() == 2)
     );
-    assert_eq!(latencies.round_trips.len(), 1);
+    assert_eq!(latencies.round_trip_times.len(), 1);
     assert!(latencies.recent_proposals.len() <= MAX_TIMED_PROPOSALS);
 }

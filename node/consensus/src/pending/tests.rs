@@ -43,9 +43,9 @@ fn record(validators: &ValidatorSet, number: u64, expiry: Option<u64>) -> EpochR
         kind: RecordKind::Planned,
         predecessor_hash: validators.record_hash(),
         members: vec![member(5)],
-        base_height: Height(9),
+        starts_after_height: Height(9),
         expiry_height: expiry.map(Height),
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     }
 }
@@ -168,7 +168,7 @@ fn only_valid_approvals_of_old_or_new_validators_and_offline_keys_are_collected(
         ..plain.clone()
     };
     let forged = Approval {
-        key: key(2).public(),
+        signer_key: key(2).public(),
         ..by(9)
     };
     let mut pending = PendingRecords::default();
@@ -209,7 +209,7 @@ fn only_valid_approvals_of_old_or_new_validators_and_offline_keys_are_collected(
         });
         assert_eq!(offered, Ok(expected));
         let known = pending.newest().unwrap().approvals.iter();
-        let known: Vec<PublicKey> = known.map(|approval| approval.key).collect();
+        let known: Vec<PublicKey> = known.map(|approval| approval.signer_key).collect();
         let signers: Vec<PublicKey> = signers.iter().map(|seed| key(*seed).public()).collect();
         assert_eq!(known, signers);
     }
@@ -232,7 +232,7 @@ fn a_fork_cancellation_is_pending_only_while_the_fork_is_scheduled_and_not_yet_a
         let refused = offer(&mut pending, at, &cancel).unwrap_err();
         assert_eq!(refused.code(), "fork_change", "{refused}");
         let forks = ForkSchedule {
-            in_force: Fork::PRAGUE,
+            fork_before_next_activation: Fork::PRAGUE,
             next_activation: Some(next),
         };
         let mut at = RecordCheckContext { forks, ..*at };
@@ -301,7 +301,7 @@ fn queued_epoch_records_of_a_replaced_registry_key_are_evicted_first_despite_hig
     };
     appointment.approvals = vec![Approval::new(&chain(), &appointment.decision(), &key(91))];
     let of_successor = SignedRecord {
-        appointment: Some(Box::new(appointment)),
+        authority_appointment: Some(Box::new(appointment)),
         ..record(&in_force, 1, None).sign(&chain(), &key(98))
     };
     let stolen = |number| signed(record(&in_force, number, None));

@@ -15,10 +15,10 @@ fn next() -> HeightStart {
     HeightStart {
         height: Height(5),
         validators: Arc::new(set(1, &[1, 2, 3, 4])),
-        consensus_params: None,
+        consensus_param_overrides: None,
         parent_builder: None,
         next_leader_named_by_parent: None,
-        previous_validators: None,
+        previous_epoch_validators: None,
         parent_certificate: None,
     }
 }

@@ -18,14 +18,14 @@ const MAX_CAUGHT_UP_LAG_BLOCKS: u64 = 200;
 pub(crate) struct PeerLivenessView {
     /// The generation of the authority that this node obeys.
     pub(crate) obeyed_authority_generation: u64,
-    /// See [`LocalView::admins_forbid_replacement`].
-    pub(crate) admins_forbid_replacement: bool,
+    /// See [`LocalView::is_admin_replacement_forbidden`].
+    pub(crate) is_admin_replacement_forbidden: bool,
     /// Whether the chain has adopted the short form of signatures.
     pub(crate) authority_signs_short_form: bool,
     /// Whether the chain's oldest release allows motions.
     pub(crate) allows_motions: bool,
     /// The wall clock in seconds since 1970, and the monotonic time at which it was read.
-    wall_clock_reading: (u64, Now),
+    unix_seconds_and_read_time: (u64, Now),
     /// The connected peers that are in this node's epoch, and not far behind its head.
     caught_up_peers: BTreeSet<PublicKey>,
     /// The peers that have closed their connection, or are unfit.
@@ -35,7 +35,7 @@ pub(crate) struct PeerLivenessView {
 impl PeerLivenessView {
     /// Extracts what is needed to judge a change of seats from the node's view at `now`.
     pub(crate) fn new(node_view: &LocalView, now: Now) -> Self {
-        let own_epoch = node_view.validators.epoch();
+        let own_epoch = node_view.next_block_validators.epoch();
         let own_height = node_view.head.height;
 
         let mut caught_up_peers = BTreeSet::new();
@@ -45,21 +45,23 @@ impl PeerLivenessView {
             .map(|(key, _)| *key)
             .collect();
         for peer in &node_view.connected_peers {
-            let lag_blocks = own_height.0.saturating_sub(peer.height.0);
+            let lag_blocks = own_height.0.saturating_sub(peer.head_height.0);
             if peer.epoch == own_epoch && lag_blocks <= MAX_CAUGHT_UP_LAG_BLOCKS {
                 caught_up_peers.insert(peer.key);
             }
-            if peer.is_unfit {
+            if peer.is_unfit_to_vote {
                 down_peers.insert(peer.key);
             }
         }
 
         Self {
             obeyed_authority_generation: node_view.obeyed_generation(),
-            admins_forbid_replacement: node_view.admins_forbid_replacement,
+            is_admin_replacement_forbidden: node_view.is_admin_replacement_forbidden,
             authority_signs_short_form: node_view.params.newest().authority_signs_short_form,
-            allows_motions: OldestRelease::has_motions(node_view.params.newest().oldest_release),
-            wall_clock_reading: (node_view.wall_clock_s, now),
+            allows_motions: OldestRelease::has_motions(
+                node_view.params.newest().oldest_allowed_release,
+            ),
+            unix_seconds_and_read_time: (node_view.wall_clock_unix_seconds, now),
             caught_up_peers,
             down_peers,
         }
@@ -67,7 +69,7 @@ impl PeerLivenessView {
 
     /// Returns the time of the wall clock at `now`, in seconds since 1970.
     pub(crate) fn wall_clock_s(&self, now: Now) -> u64 {
-        let (seconds, read_at) = self.wall_clock_reading;
+        let (seconds, read_at) = self.unix_seconds_and_read_time;
         seconds.saturating_add(now.saturating_sub(read_at).as_secs())
     }
 

@@ -25,9 +25,9 @@ fn change(members: Vec<Member>, approving: &[u8]) -> SignedRecord {
         kind: RecordKind::Planned,
         predecessor_hash: set(0, &[1, 2, 3, 4]).record_hash(),
         members,
-        base_height: Height(9),
+        starts_after_height: Height(9),
         expiry_height: None,
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     };
     approved(record.sign(&chain(), &key(99)), approving)
@@ -64,7 +64,7 @@ fn judge(
     let is_silent = |other: &PublicKey| silent.iter().any(|seed| key(*seed).public() == *other);
     let view = SeatChangeContext {
         allows_motions: false,
-        wall_clock_s: 0,
+        wall_clock_unix_seconds: 0,
         chain: &chain(),
         rules: &SeatChangeRules {
             authorities: authorities(),
@@ -75,9 +75,9 @@ fn judge(
         },
         obeyed_authority_generation: generation,
         validators: &set(0, &[1, 2, 3, 4]),
-        is_silent: &is_silent,
+        is_silent_or_equivocating: &is_silent,
         is_live: &|key| !is_silent(key),
-        admins_forbid_replacement: false,
+        is_admin_replacement_forbidden: false,
         authority_signs_short_form: false,
     };
     view.judge(signed, known).err().map(|fault| fault.code())
@@ -185,7 +185,7 @@ fn an_epoch_record_signed_by_a_replaced_registry_key_gets_no_vote() {
     };
     let old = change(members(&[1, 2, 3, 5]), &[5]);
     let new = SignedRecord {
-        appointment: Some(Box::new(appoint(1))),
+        authority_appointment: Some(Box::new(appoint(1))),
         ..approved(old.record.clone().sign(&chain(), &key(98)), &[5])
     };
     for (generation, of_old, of_new) in [
@@ -262,7 +262,7 @@ fn changing_rewards_or_permissions_needs_the_offline_keys_even_after_the_delay()
         ),
         (
             set(ParamsUpdate {
-                account_rules: account,
+                account_rules_contract: account,
                 ..none.clone()
             }),
             unapproved,
@@ -270,7 +270,7 @@ fn changing_rewards_or_permissions_needs_the_offline_keys_even_after_the_delay()
         ),
         (
             set(ParamsUpdate {
-                account_rules: Some(AccountAddress::ZERO),
+                account_rules_contract: Some(AccountAddress::ZERO),
                 ..none.clone()
             }),
             unapproved,

@@ -131,7 +131,7 @@ pub(crate) fn chain_ref() -> ChainRef {
 /// Returns the record of epoch 0 with the first `n` nodes.
 pub(crate) fn genesis_record(origin: Origin, n: usize) -> EpochRecord {
     EpochRecord {
-        base_height: origin.height(),
+        starts_after_height: origin.height(),
         ..EpochRecord::genesis(&chain_ref(), (0..n).map(member).collect())
     }
 }
@@ -196,7 +196,7 @@ impl Chain {
     /// Returns the chain that has only this record of epoch 0.
     pub(crate) fn of(record: EpochRecord, rule: QuorumRule) -> Self {
         let set = ValidatorSet::new(&chain_ref(), &record, rule);
-        let origin = Origin::at(record.base_height);
+        let origin = Origin::at(record.starts_after_height);
         Self {
             origin,
             genesis: Arc::new(record.clone()),
@@ -434,10 +434,10 @@ impl Chain {
         HeightStart {
             height: self.height().next(),
             validators: Arc::clone(&self.set),
-            consensus_params: None,
+            consensus_param_overrides: None,
             parent_builder: last.map(|b| b.block.builder),
             next_leader_named_by_parent: last.and_then(|b| b.block.successor),
-            previous_validators: self.previous.clone(),
+            previous_epoch_validators: self.previous.clone(),
             parent_certificate: last.and_then(|b| b.proof.certificate().cloned()),
         }
     }

@@ -144,9 +144,9 @@ impl History {
             kind,
             predecessor_hash: old.record_hash(),
             members: old.members().to_vec(),
-            base_height: Height(0),
+            starts_after_height: Height(0),
             expiry_height: None,
-            handover: None,
+            lost_epoch_handover: None,
             ownership: Some(Box::new(old.ownership().unwrap().for_next_epoch())),
         };
         record.link_to_governance_of(old);
@@ -283,8 +283,8 @@ impl History {
             }
             Cheat::BarInnocent => barred_keys.push(key(INNOCENT_KEY).public()),
             Cheat::OmitBars => barred_keys.clear(),
-            Cheat::ExtendExpiry => motion.expires_at += MOTION_LIFETIME.as_secs(),
-            Cheat::RenameGovernance => motion.amends = in_force,
+            Cheat::ExtendExpiry => motion.expires_at_unix_s += MOTION_LIFETIME.as_secs(),
+            Cheat::RenameGovernance => motion.amended_governance = in_force,
             Cheat::SwapValidator => {}
         }
     }
@@ -303,7 +303,7 @@ impl History {
             self.cheat(&mut record, cheat);
         }
 
-        let has_expired = self.timestamp >= approved.motion.expires_at;
+        let has_expired = self.timestamp >= approved.motion.expires_at_unix_s;
         let broken_if_carried = (record != honest_record)
             .then_some(cheat.invariant())
             .or(approved.voided_by)

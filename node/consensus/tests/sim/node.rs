@@ -141,7 +141,7 @@ impl Node {
             chain: ledger::chain_ref(),
             key: self.key.clone(),
             volume: self.disk.volume,
-            incarnation: self.boot,
+            data_dir_start_count: self.boot,
             timing,
             leader_terms: terms,
             max_block_bytes: MAX_BLOCK_BYTES,
@@ -222,7 +222,7 @@ impl Node {
                 &ledger::chain_ref(),
                 &self.disk.chain.start(),
                 disk,
-                &running.proofs.certificates,
+                &running.proofs.highest_certificates,
             )
             .log_losses
             .lost_votes

@@ -44,7 +44,7 @@ pub(crate) fn run(seed: u64) -> Result<usize, &'static str> {
             height: Height(1),
             proposer: PublicKey([0; 32]),
             max_block_bytes: MAX_BLOCK_BYTES,
-            time_limit: Duration::from_secs(1),
+            execution_time_limit: Duration::from_secs(1),
         },
         scheduler: PreviewScheduler::default(),
         next_indexes: BTreeMap::new(),
@@ -90,8 +90,8 @@ impl Run {
             height,
             index,
             is_last: rng.random_ratio(1, 15),
-            block: transactions.clone(),
-            transactions,
+            part_encoded_as_block: transactions.clone(),
+            encoded_transactions: transactions,
         };
         self.scheduler
             .receive(&self.limits, PublicKey([sender; 32]), part);
@@ -115,7 +115,9 @@ impl Run {
     fn check_proposal(&mut self) -> Result<(), &'static str> {
         let executed = self.executed.entry(self.limits.height).or_default();
         let parts = executed.parts.iter();
-        let mut proposed: Vec<u8> = parts.flat_map(|part| part.transactions.to_vec()).collect();
+        let mut proposed: Vec<u8> = parts
+            .flat_map(|part| part.encoded_transactions.to_vec())
+            .collect();
         let is_same: bool = self.rng.random();
         if !is_same {
             proposed.push(0);
@@ -145,7 +147,7 @@ impl Run {
         require(deadline == first_deadline, "preview deadline")?;
 
         for part in parts {
-            let is_from_proposer = part.block[0] == self.limits.proposer.0[0];
+            let is_from_proposer = part.part_encoded_as_block[0] == self.limits.proposer.0[0];
             require(is_from_proposer, "preview author")?;
             let is_next = part.height == self.limits.height
                 && part.index == executed.parts.len()
@@ -155,7 +157,11 @@ impl Run {
         }
 
         let count = executed.parts.len();
-        let bytes: usize = executed.parts.iter().map(|part| part.block.len()).sum();
+        let bytes: usize = executed
+            .parts
+            .iter()
+            .map(|part| part.part_encoded_as_block.len())
+            .sum();
         let fits =
             count <= MAX_PREVIEW_PARTS && bytes <= MAX_BLOCK_BYTES + count * PREVIEW_FRAME_BYTES;
         require(fits, "preview size")

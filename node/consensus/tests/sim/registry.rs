@@ -54,7 +54,7 @@ impl Store {
         document["number"] = origin.height().0.into();
         let genesis = StoredGenesis {
             document,
-            hash: Some(chain_ref().genesis_hash),
+            full_document_hash: Some(chain_ref().genesis_hash),
             genesis_epoch_record: genesis_record(origin, n).sign(&chain_ref(), &authority()),
         };
         Self {
@@ -73,15 +73,15 @@ pub(crate) fn settings(n: usize, trust: FaultModel, fleet: Option<Fleet>) -> Cor
     CoreSettings {
         rules: ClusterRules {
             max_validators: fleet.map_or(MAX_NODES, |fleet| fleet.max_nodes),
-            spare_nodes: fleet.map_or(0, |fleet| fleet.spares),
+            spare_node_count: fleet.map_or(0, |fleet| fleet.spares),
             timings: Timings {
                 heartbeat_interval: HEARTBEAT,
                 ..Timings::PRODUCTION
             },
             survivor_fault_model: trust,
             replaced_validator_data_ttl: KEEP_REPLACED,
-            full_history_nodes: Some(FULL_COPIES),
-            zones: (0..fleet.map_or(0, |fleet| fleet.zones))
+            full_history_node_count: Some(FULL_COPIES),
+            available_zones: (0..fleet.map_or(0, |fleet| fleet.zones))
                 .map(zone)
                 .collect(),
             observers: ObserverRules {
@@ -92,9 +92,9 @@ pub(crate) fn settings(n: usize, trust: FaultModel, fleet: Option<Fleet>) -> Cor
             },
             ..ClusterRules::for_validators(n)
         },
-        genesis: GenesisTemplate::development(&ConsensusTiming::default()),
-        authority: authority().into(),
-        appointment: None,
+        genesis_template: GenesisTemplate::development(&ConsensusTiming::default()),
+        authority_signer: authority().into(),
+        authority_appointment: None,
     }
 }
 

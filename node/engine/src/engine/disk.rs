@@ -100,7 +100,7 @@ impl PreviousRunState {
             &chain.spec().chain,
             &next_height_start(chain),
             &self.disk_state,
-            &self.unverified_frontier_proofs.certificates,
+            &self.unverified_frontier_proofs.highest_certificates,
         );
 
         // If the head block is damaged on disk, wait for sync to fetch it again. The node needs
@@ -222,7 +222,7 @@ fn validators_of_height(
     let spec = chain.spec();
     let record_starting_here = epoch_records
         .iter()
-        .filter(|signed| signed.record.base_height.next() == height)
+        .filter(|signed| signed.record.starts_after_height.next() == height)
         .max_by_key(|signed| signed.record.number);
 
     match record_starting_here {

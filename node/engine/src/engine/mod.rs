@@ -120,7 +120,7 @@ pub const HANDOVER_TIMEOUT: Duration = Duration::from_millis(500);
 /// A registry's request to be obeyed: the fields of a [`Directive::Meet`], and a reply channel.
 struct RegistryIntroduction {
     registry_start_history: Vec<RegistryStart>,
-    take_over: bool,
+    should_take_over: bool,
     reply: oneshot::Sender<DirectiveAnswer>,
 }
 
@@ -206,9 +206,9 @@ pub struct EngineStatus {
     /// All planned records that are not yet in a block.
     pub pending_records: Vec<PendingRecordStatus>,
     /// Why this node must not vote from this volume.
-    pub unfit_reason: Option<UnfitToVoteReason>,
+    pub unfit_to_vote_reason: Option<UnfitToVoteReason>,
     /// The highest epoch that this node has sealed. All earlier epochs are sealed too.
-    pub sealed_epoch: Option<Epoch>,
+    pub highest_sealed_epoch: Option<Epoch>,
     /// The validators, or the authority, that this process has seen equivocate. Holds at most
     /// [`MAX_MEMBERS`] keys.
     pub equivocators: BTreeSet<PublicKey>,
@@ -307,7 +307,7 @@ pub struct EngineParts {
     /// The network.
     pub network: Network,
     /// How often the data directory has been started.
-    pub incarnation: u64,
+    pub data_dir_start_count: u64,
     /// The data that the network reports to peers, which the engine keeps up to date.
     pub peer_status_data: SharedPeerStatusData,
     /// The data directory, which stores the promises made in a recovery.
@@ -464,9 +464,10 @@ impl Engine {
     pub fn deliver_highest_vote(&self, answer: AmnesiaCheckAnswer, seal: Option<SignedSealNote>) {
         let is_relevant = {
             let status = self.status.borrow();
-            let may_reveal_lost_vote = status.is_validator && answer.highest_vote.is_some();
+            let may_reveal_lost_vote =
+                status.is_validator && answer.highest_vote_of_asker.is_some();
             let may_reveal_lost_seal =
-                seal.is_some_and(|seal| status.sealed_epoch < Some(seal.sealed_epoch));
+                seal.is_some_and(|seal| status.highest_sealed_epoch < Some(seal.sealed_epoch));
             status.awaits_amnesia_check || may_reveal_lost_vote || may_reveal_lost_seal
         };
 
@@ -520,7 +521,7 @@ impl Engine {
             } => {
                 let introduction = RegistryIntroduction {
                     registry_start_history: starts,
-                    take_over,
+                    should_take_over: take_over,
                     reply,
                 };
                 self.registry_introductions.try_send(introduction).is_ok()
@@ -593,9 +594,12 @@ impl Engine {
             return true;
         };
 
-        let approvals =
-            spec.authorities
-                .new_approvals(&spec.chain, &head.validators, signed, offered);
+        let approvals = spec.authorities.new_approvals(
+            &spec.chain,
+            &head.next_block_validators,
+            signed,
+            offered,
+        );
         if approvals.is_empty() {
             return true;
         }
@@ -745,12 +749,12 @@ fn next_height_start(chain: &Chain) -> HeightStart {
     };
 
     HeightStart {
-        consensus_params: Some(limits),
+        consensus_param_overrides: Some(limits),
         height: head.height().next(),
-        validators: Arc::clone(&head.validators),
+        validators: Arc::clone(&head.next_block_validators),
         parent_builder: head.block_builder,
         next_leader_named_by_parent: axolotl_ledger::block::successor_of(&head.header),
-        previous_validators: head.previous_validators.clone(),
+        previous_epoch_validators: head.ended_epoch_validators.clone(),
         parent_certificate: head.certificate.clone(),
     }
 }

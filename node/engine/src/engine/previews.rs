@@ -53,7 +53,7 @@ pub(super) struct PreviewWriter {
     /// Bytes of the transactions that are in no part yet.
     unsent_bytes: usize,
     /// How long the build had run when the last part was sent.
-    last_part_at: Duration,
+    build_time_at_last_part: Duration,
 }
 
 impl PreviewWriter {
@@ -71,7 +71,7 @@ impl PreviewWriter {
         self.unsent_bytes += draft.transactions.last()?.raw().len();
 
         let part_time = MIN_PART_TIME.max(elapsed / PART_TIME_DIVISOR);
-        let is_due = elapsed >= self.last_part_at + part_time;
+        let is_due = elapsed >= self.build_time_at_last_part + part_time;
         let leaves_room_for_last = self.sent_parts + 1 < MAX_PREVIEW_PARTS;
         // Parts carry no epoch record, which may have a megabyte.
         let may_split = self.peer_count > 0 && draft.requests.is_empty();
@@ -81,7 +81,7 @@ impl PreviewWriter {
             return None;
         }
 
-        self.last_part_at = elapsed;
+        self.build_time_at_last_part = elapsed;
         Some(self.write_part(draft, false))
     }
 
@@ -147,8 +147,8 @@ pub(super) fn decode(message: &[u8]) -> Option<PreviewPart> {
         height,
         index: index.into(),
         is_last,
-        transactions: block.slice_ref(transactions_of(&block)?),
-        block,
+        encoded_transactions: block.slice_ref(transactions_of(&block)?),
+        part_encoded_as_block: block,
     })
 }
 

@@ -85,8 +85,8 @@ mod tests {
             .unwrap();
         let promised = met
             .promise(&Ballot {
-                registry_start: start,
-                attempt,
+                opening_registry_run: start,
+                attempt_number: attempt,
             })
             .unwrap();
         let mut before = PromisesToRegistry::default();

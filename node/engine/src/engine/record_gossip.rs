@@ -15,14 +15,14 @@ const NEWER_RELEASE_REQUEST_TYPES: std::ops::RangeInclusive<u8> = PARAMS_REQUEST
 #[derive(Clone, Debug, PartialEq, Eq, borsh::BorshSerialize, borsh::BorshDeserialize)]
 struct GossipedRecordMessage {
     gossip_dedup_nonce: u64,
-    request: Vec<u8>,
+    encoded_request: Vec<u8>,
 }
 
 /// Encodes a gossip message.
 pub fn encode_message(copy: u64, record: &SignedRecord) -> Vec<u8> {
     let message = GossipedRecordMessage {
         gossip_dedup_nonce: copy,
-        request: encode_record(record).to_vec(),
+        encoded_request: encode_record(record).to_vec(),
     };
     borsh::to_vec(&message).expect("writing to a Vec does not fail")
 }
@@ -31,17 +31,17 @@ pub fn encode_message(copy: u64, record: &SignedRecord) -> Vec<u8> {
 /// can decode.
 pub fn decode_message(bytes: &[u8]) -> Option<SignedRecord> {
     let message: GossipedRecordMessage = borsh::from_slice(bytes).ok()?;
-    if message.request.len() > MAX_RECORD_BYTES {
+    if message.encoded_request.len() > MAX_RECORD_BYTES {
         return None;
     }
-    decode_record(&message.request)
+    decode_record(&message.encoded_request)
 }
 
 /// Returns whether a gossip message carries a record of a newer release. The sender of such a
 /// message is not at fault, although this release cannot decode the record.
 pub fn is_of_newer_release(bytes: &[u8]) -> bool {
     let message: Option<GossipedRecordMessage> = borsh::from_slice(bytes).ok();
-    let request_type = message.and_then(|message| message.request.first().copied());
+    let request_type = message.and_then(|message| message.encoded_request.first().copied());
     request_type.is_some_and(|request_type| NEWER_RELEASE_REQUEST_TYPES.contains(&request_type))
 }
 
@@ -71,7 +71,7 @@ mod tests {
             let request = request.to_vec();
             borsh::to_vec(&GossipedRecordMessage {
                 gossip_dedup_nonce: 1,
-                request,
+                encoded_request: request,
             })
             .unwrap()
         };

@@ -85,7 +85,7 @@ pub(super) struct EngineRunner {
     timers: Timers,
     /// The origin of the clock that consensus uses.
     started_at: Instant,
-    key: PublicKey,
+    own_key: PublicKey,
     /// The value of the last [`Input::HasWork`].
     has_content_for_block: bool,
     /// The value of the last [`Input::HasOnlyHeavyWork`].
@@ -118,7 +118,7 @@ pub(super) struct EngineRunner {
     reply_tickets_issued: u64,
     /// Held while this node is about to stop and is still the leader. Dropping the sender lets the
     /// shutdown continue.
-    leadership_handed_over: Option<oneshot::Sender<()>>,
+    leadership_handover_guard: Option<oneshot::Sender<()>>,
     peer_status_data: SharedPeerStatusData,
     status: watch::Sender<EngineStatus>,
     /// The highest height that other nodes were seen deciding while this node was behind.
@@ -164,7 +164,7 @@ impl EngineRunner {
             timing: timing.clone(),
             leader_terms: LeaderTerms::from(&spec.genesis),
             max_block_bytes: max_encoded_bytes(spec.initial_max_block_bytes as u64),
-            incarnation: parts.incarnation,
+            data_dir_start_count: parts.data_dir_start_count,
             read_block_summary,
         };
 
@@ -185,8 +185,8 @@ impl EngineRunner {
             is_voting_forbidden_as_old_copy: parts.previous_run.is_voting_forbidden_as_old_copy,
             newest_pending_record_epoch: None,
             pending_records: Vec::new(),
-            unfit_reason: parts.previous_run.volume_unfit_reason.clone(),
-            sealed_epoch: None,
+            unfit_to_vote_reason: parts.previous_run.volume_unfit_reason.clone(),
+            highest_sealed_epoch: None,
             equivocators: BTreeSet::new(),
             equivocation_evidence: BTreeMap::new(),
             block_proposal_faults: BTreeMap::new(),
@@ -209,7 +209,7 @@ impl EngineRunner {
             worker_jobs: jobs,
             timers: Timers::default(),
             started_at: Instant::now(),
-            key,
+            own_key: key,
             has_content_for_block: false,
             has_only_heavy_transactions: false,
             commit_meter: parts.metrics.commits().clone(),
@@ -227,7 +227,7 @@ impl EngineRunner {
             agent_tasks: JoinSet::new(),
             agent_callers: BTreeMap::new(),
             reply_tickets_issued: 0,
-            leadership_handed_over: None,
+            leadership_handover_guard: None,
             peer_status_data: parts.peer_status_data,
             status,
             highest_peer_height_seen: watch::Sender::new(Height(0)),
@@ -280,7 +280,7 @@ impl EngineRunner {
                     Err(error) => return Err(error.into()),
                 },
                 () = tokio::time::sleep_until(wake_at) => self.on_timers().await?,
-                Some(RegistryIntroduction { registry_start_history: starts, take_over, reply }) = introductions.recv() => {
+                Some(RegistryIntroduction { registry_start_history: starts, should_take_over: take_over, reply }) = introductions.recv() => {
                     self.on_directive(Directive::Meet { registry_start_history: starts, take_over }, reply).await?;
                 }
                 Some(first) = inbox.recv() => {
@@ -308,7 +308,9 @@ impl EngineRunner {
         let height_start = next_height_start(&self.chain);
         // The registry's proofs of the chain's progress may contain this node's own signatures.
         // Copy those out first, because `take_verified_proofs` removes the proofs.
-        let own_votes_and_seal = self.unverified_frontier_proofs.votes_and_seal_of(&self.key);
+        let own_votes_and_seal = self
+            .unverified_frontier_proofs
+            .votes_and_seal_of(&self.own_key);
 
         // Consensus has not started yet, so `step` only records these inputs. It returns no effects
         // that would have to be performed.
@@ -343,10 +345,10 @@ impl EngineRunner {
         self.publish_seals();
         let sealed = self.validator.driver().sealed_epoch();
         self.status.send_modify(|status| {
-            status.sealed_epoch = sealed;
+            status.highest_sealed_epoch = sealed;
             status.height_to_resync_before_voting = None;
         });
-        self.update_status_facts(|facts| facts.sealed_epoch = sealed);
+        self.update_status_facts(|facts| facts.highest_sealed_epoch = sealed);
         tracing::info!(
             height = %self.height(),
             records = record_count,
@@ -453,9 +455,9 @@ impl EngineRunner {
 
         let lost_block = UnfitToVoteReason::LostBlock(lost_height);
         self.status.send_modify(|status| {
-            status.unfit_reason = self.volume_unfit_reason.clone().or(Some(lost_block));
+            status.unfit_to_vote_reason = self.volume_unfit_reason.clone().or(Some(lost_block));
         });
-        self.update_status_facts(|facts| facts.is_unfit = true);
+        self.update_status_facts(|facts| facts.is_unfit_to_vote = true);
     }
 
     /// Asks the worker to restore a lost block or epoch record. The job's reply is discarded,
@@ -466,7 +468,7 @@ impl EngineRunner {
                 blocks: vec![SyncBlock {
                     records: Vec::new(),
                     encoded_block: bytes.into(),
-                    proof,
+                    finality_proof: proof,
                 }],
                 reply: oneshot::channel().0,
             },
@@ -489,7 +491,7 @@ impl EngineRunner {
             Some(UnfitToVoteReason::Conflict { .. })
         );
         if !has_recorded_conflict {
-            for certificate in &proofs.certificates {
+            for certificate in &proofs.highest_certificates {
                 self.check_for_fork(certificate)?;
             }
         }
@@ -531,7 +533,10 @@ impl EngineRunner {
         }
 
         let is_signed_by_current_validators = certificate
-            .verify(&self.chain.spec().chain, &self.chain.head().validators)
+            .verify(
+                &self.chain.spec().chain,
+                &self.chain.head().next_block_validators,
+            )
             .is_ok();
         if is_signed_by_current_validators {
             return Err(self.record_conflict(ChainConflict::OtherBlockCertified { block, height }));
@@ -567,7 +572,7 @@ impl EngineRunner {
                 self.send_directly("heavy block", HeavyTransactionNotice::Block(block).encode());
                 self.feed(Input::HeavyBlock {
                     height: block.height,
-                    builder: self.key,
+                    builder: self.own_key,
                 })
                 .await
             }
@@ -638,12 +643,13 @@ impl EngineRunner {
         }
 
         let is_height_decided = head.height() >= self.height();
-        let has_epoch_changed = self.validator.driver().epoch() != Some(head.validators.epoch());
+        let has_epoch_changed =
+            self.validator.driver().epoch() != Some(head.next_block_validators.epoch());
         if is_height_decided || has_epoch_changed {
             self.start_next_height(is_decided_by_votes).await?;
         }
 
-        if head.validators.contains(&self.key)
+        if head.next_block_validators.contains(&self.own_key)
             && let Some(notice) = self
                 .heavy_transaction_notices
                 .own_notice_if_due(elapsed_since(self.started_at), &self.txpool)
@@ -710,7 +716,7 @@ impl EngineRunner {
     /// Lets a pending shutdown continue, unless this node is still transferring its leadership.
     fn finish_handover_if_done(&mut self) {
         if !self.validator.driver().is_transferring_leadership() {
-            drop(self.leadership_handed_over.take());
+            drop(self.leadership_handover_guard.take());
         }
     }
 
@@ -739,7 +745,7 @@ impl EngineRunner {
         let next = next_height_start(&self.chain);
         let height = next.height;
         let epoch = next.validators.epoch();
-        let is_validator = next.validators.contains(&self.key);
+        let is_validator = next.validators.contains(&self.own_key);
 
         if self.status.borrow().epoch != epoch {
             tracing::info!(
@@ -817,11 +823,11 @@ impl EngineRunner {
             let should_notify = status.round != round
                 || status.awaits_amnesia_check != awaits_amnesia_check
                 || status.is_voting != is_voting
-                || status.unfit_reason != unfitness;
+                || status.unfit_to_vote_reason != unfitness;
             status.round = round;
             status.awaits_amnesia_check = awaits_amnesia_check;
             status.is_voting = is_voting;
-            status.unfit_reason = unfitness;
+            status.unfit_to_vote_reason = unfitness;
 
             // If this node signed a vote at height H that its log has lost, it must once have had
             // block H - 1. Report that height, unless the lost vote is from an earlier epoch.
@@ -837,7 +843,7 @@ impl EngineRunner {
             should_notify
         });
 
-        self.update_status_facts(|facts| facts.is_unfit = is_unfit);
+        self.update_status_facts(|facts| facts.is_unfit_to_vote = is_unfit);
     }
 
     /// Returns why this node must not vote, if its volume or the validator has a reason.
@@ -893,7 +899,9 @@ impl EngineRunner {
             }
             RunnerMessage::FrontierProofs(proofs) => {
                 self.store_frontier_proofs(proofs)?;
-                let mut inputs = self.unverified_frontier_proofs.votes_and_seal_of(&self.key);
+                let mut inputs = self
+                    .unverified_frontier_proofs
+                    .votes_and_seal_of(&self.own_key);
                 inputs.extend(self.take_verified_proofs());
                 self.feed_all(inputs).await
             }
@@ -935,7 +943,7 @@ impl EngineRunner {
             RunnerMessage::PrepareToStop {
                 leadership_handed_over: handover_done,
             } => {
-                self.leadership_handed_over = Some(handover_done);
+                self.leadership_handover_guard = Some(handover_done);
                 self.feed(Input::PrepareToStop).await?;
                 self.finish_handover_if_done();
                 Ok(())
@@ -963,7 +971,7 @@ impl EngineRunner {
         if let Some(notice) = HeavyTransactionNotice::decode(bytes) {
             self.network.ignore(token);
             self.end_turn(turn).await?;
-            let validators = &self.chain.head().validators;
+            let validators = &self.chain.head().next_block_validators;
             self.heavy_transaction_notices
                 .receive(from, notice, validators, &self.txpool);
             return self.follow_heavy_block().await;

@@ -22,17 +22,17 @@ use super::PreviousRunState;
 #[derive(Debug)]
 pub struct PeerStatusData {
     /// The highest vote that this node has received from each validator, encoded with Borsh.
-    pub highest_votes: BTreeMap<PublicKey, Bytes>,
+    pub encoded_highest_votes: BTreeMap<PublicKey, Bytes>,
     /// When the votes of the current validators arrived, and when this node last signed one.
     pub vote_arrivals: VoteArrivals,
     /// Each validator's signed note that it has sealed an epoch, encoded with Borsh. The notes come
     /// from the staged draft and from the newest recovery record.
-    pub seal_notes: BTreeMap<PublicKey, Bytes>,
+    pub encoded_seal_notes: BTreeMap<PublicKey, Bytes>,
     /// The highest epoch that this node has sealed. All earlier epochs are sealed too.
-    pub sealed_epoch: Option<Epoch>,
-    /// Whether this node must not vote from its volume. If so, [`Self::highest_votes`] may be
+    pub highest_sealed_epoch: Option<Epoch>,
+    /// Whether this node must not vote from its volume. If so, [`Self::encoded_highest_votes`] may be
     /// incomplete.
-    pub is_unfit: bool,
+    pub is_unfit_to_vote: bool,
     /// Whether the engine or the disk has stopped responding.
     pub is_hung: bool,
 }
@@ -48,12 +48,12 @@ impl PeerStatusData {
         let has_lost_votes = || previous_run.decide(chain).log_losses.lost_votes.is_some();
 
         Self {
-            highest_votes: encoded_votes,
+            encoded_highest_votes: encoded_votes,
             vote_arrivals: VoteArrivals::default(),
-            seal_notes: BTreeMap::new(),
-            sealed_epoch: None,
+            encoded_seal_notes: BTreeMap::new(),
+            highest_sealed_epoch: None,
             is_hung: false,
-            is_unfit: previous_run.volume_unfit_reason.is_some() || has_lost_votes(),
+            is_unfit_to_vote: previous_run.volume_unfit_reason.is_some() || has_lost_votes(),
         }
     }
 }
@@ -71,7 +71,7 @@ pub struct VoteArrival {
     /// The validator.
     pub validator: PublicKey,
     /// The highest height at which the validator has voted.
-    pub height: Height,
+    pub highest_voted_height: Height,
     /// When the validator's last vote arrived.
     pub last_seen_at: Instant,
     /// Since when other validators' votes have been arriving for higher heights than this one's.
@@ -79,7 +79,7 @@ pub struct VoteArrival {
     /// Since when this node has been voting at higher heights than this validator.
     pub behind_this_node_since: Option<Instant>,
     /// The round-trip time to the validator.
-    pub round_trip: Option<Duration>,
+    pub round_trip_time: Option<Duration>,
     /// The time from the arrival of the last leader's proposals to the arrival of this validator's
     /// prevotes.
     pub prevote_delay: Option<Duration>,
@@ -92,7 +92,7 @@ pub struct VoteArrivals {
     pub votes: Vec<VoteArrival>,
     /// The epoch and height of the last vote that this node signed, and when it first signed at
     /// that height.
-    pub last_signed: Option<((Epoch, Height), Instant)>,
+    pub last_own_vote_signed: Option<((Epoch, Height), Instant)>,
 }
 
 /// The [`PeerStatusData`], shared between the engine and the network.

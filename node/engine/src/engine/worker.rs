@@ -231,7 +231,7 @@ pub(super) enum WorkerOutput {
 pub(super) struct BlockWorker {
     pub(super) chain: Chain,
     pub(super) txpool: TxPool,
-    pub(super) key: PublicKey,
+    pub(super) own_public_key: PublicKey,
     pub(super) outputs: mpsc::Sender<WorkerOutput>,
     /// The blocks that were executed for the next height, by hash.
     execution_cache: BTreeMap<B256, CachedExecution>,
@@ -272,7 +272,7 @@ impl BlockWorker {
         Self {
             chain,
             txpool,
-            key,
+            own_public_key: key,
             outputs,
             execution_cache: BTreeMap::new(),
             cached_parent_and_epoch: None,
@@ -408,7 +408,7 @@ impl BlockWorker {
         let may_be_heavy = allows_heavy && record.is_none() && successor.is_none();
         let attributes = BlockAttributes {
             timestamp_secs: timestamp,
-            builder_key: self.key,
+            builder_key: self.own_public_key,
             requests: record.into_iter().map(Into::into).collect(),
         };
 
@@ -469,7 +469,7 @@ impl BlockWorker {
         let max_budget = axolotl_consensus::max_build_budget(timing, block_period);
         let candidates = self.txpool.best(base_fee_above(&self.chain));
 
-        let peer_count = self.chain.tip().validators.len() - 1;
+        let peer_count = self.chain.tip().next_block_validators.len() - 1;
         let preview_writer = PreviewWriter::new(if may_send_preview { peer_count } else { 0 });
         let send_preview = |message| self.send_output(WorkerOutput::Preview(message));
 
@@ -657,8 +657,8 @@ impl BlockWorker {
         }
 
         let times = BlockTimes {
-            started_at,
-            executed_at: Instant::now(),
+            build_or_execution_started_at: started_at,
+            execution_ended_at: Instant::now(),
             is_built_locally: is_own,
         };
         self.execution_cache
@@ -670,7 +670,7 @@ impl BlockWorker {
         let tip = self.chain.tip();
         let current_basis = Some(ParentAndEpoch {
             parent_hash: tip.hash,
-            epoch_record_hash: tip.validators.record_hash(),
+            epoch_record_hash: tip.next_block_validators.record_hash(),
         });
         if self.cached_parent_and_epoch != current_basis {
             self.cached_parent_and_epoch = current_basis;
@@ -771,7 +771,7 @@ impl BlockWorker {
 
         // The validators of one epoch decided this block, but an epoch record has meanwhile given
         // this height to another epoch. The chain has forked.
-        let in_force = self.chain.tip().validators.epoch();
+        let in_force = self.chain.tip().next_block_validators.epoch();
         if certificate.epoch != in_force {
             return Err(EngineError::Conflict(ChainConflict::DecidedByEndedEpoch {
                 block,
@@ -810,7 +810,8 @@ impl BlockWorker {
         self.publish(&transactions, true)?;
 
         if let Some(times) = times {
-            self.metrics.record_commit(times.started_at);
+            self.metrics
+                .record_commit(times.build_or_execution_started_at);
         }
         let hashes = transactions.iter().map(|tx| tx.hash().0);
         self.metrics.spans().committed(hashes, times, started_at);
@@ -856,7 +857,8 @@ impl BlockWorker {
             .chain
             .state(head.height())
             .map_err(EngineError::NoState)?;
-        self.txpool.follow_fork(self.chain.forks()?.in_force);
+        self.txpool
+            .follow_fork(self.chain.forks()?.fork_before_next_activation);
 
         let params = self.chain.params()?.at(head.height().next());
         let base_fee = base_fee_above(&self.chain);

@@ -67,7 +67,7 @@ pub(super) async fn fetch(
     let head = chain.head();
     let mut other_peers = sources.connected();
     other_peers.retain(|peer| Some(*peer) != source.peer());
-    other_peers.sort_by_key(|peer| !head.validators.contains(peer));
+    other_peers.sort_by_key(|peer| !head.next_block_validators.contains(peer));
     other_peers.truncate(MAX_OTHER_PEERS);
     let mut candidates: Vec<_> = other_peers
         .into_iter()
@@ -79,7 +79,7 @@ pub(super) async fn fetch(
     let is_validator = |candidate: &Arc<dyn ChainDataSource>| {
         candidate
             .peer()
-            .is_some_and(|peer| head.validators.contains(&peer))
+            .is_some_and(|peer| head.next_block_validators.contains(&peer))
     };
     let source_index = if is_validator(source) || source.peer().is_none() {
         0

@@ -156,9 +156,9 @@ struct SyncPeer {
     /// Height of the peer's chain according to its status. Nothing proves this height.
     reported_height: u64,
     /// Number of requests that the peer has yet to answer, without a hedge.
-    open_requests: usize,
+    open_request_count: usize,
     /// Limit on the blocks that one request asks of the peer.
-    max_request_blocks: u64,
+    max_blocks_per_request: u64,
     /// Speed of the peer's last answer. `u64::MAX` before the first, so that every peer gets a try.
     bytes_per_second: u64,
     /// Number of the peer's failures. Each of its batches that proves valid removes one.
@@ -173,8 +173,8 @@ impl SyncPeer {
         Self {
             oldest_height: 0,
             reported_height: 0,
-            open_requests: 0,
-            max_request_blocks: MAX_RANGE_BLOCKS,
+            open_request_count: 0,
+            max_blocks_per_request: MAX_RANGE_BLOCKS,
             bytes_per_second: u64::MAX,
             failure_count: 0,
             backoff_until: Duration::ZERO,
@@ -188,9 +188,9 @@ impl SyncPeer {
     fn resize_requests(&mut self, duration: Duration, block_count: u64) {
         if duration >= OVERDUE_AGE {
             let halved = (block_count / 2).max(1);
-            self.max_request_blocks = self.max_request_blocks.min(halved);
+            self.max_blocks_per_request = self.max_blocks_per_request.min(halved);
         } else if duration < QUICK_ANSWER_TIME {
-            self.max_request_blocks = MAX_RANGE_BLOCKS.min(2 * self.max_request_blocks);
+            self.max_blocks_per_request = MAX_RANGE_BLOCKS.min(2 * self.max_blocks_per_request);
         }
     }
 
@@ -206,7 +206,7 @@ impl SyncPeer {
 
     /// Returns whether the peer can be sent a request now for blocks from `first_height` on.
     fn can_serve(&self, now: Duration, first_height: u64) -> bool {
-        self.offers(now, first_height) && self.open_requests < MAX_OPEN_REQUESTS_PER_PEER
+        self.offers(now, first_height) && self.open_request_count < MAX_OPEN_REQUESTS_PER_PEER
     }
 }
 
@@ -234,7 +234,7 @@ impl OpenRequest {
 #[derive(Debug)]
 struct HedgedBlockRequest {
     /// The overdue request.
-    original: OpenRequest,
+    overdue_request: OpenRequest,
     /// The hedge that is open, if any.
     hedge: Option<OpenRequest>,
     /// The peers that have had a hedge, which take turns. At most [`MAX_PEERS`].
@@ -296,17 +296,17 @@ struct SyncRange {
 #[derive(Debug)]
 pub(crate) struct SyncMachine {
     /// Height of this node's chain.
-    tip: u64,
+    own_tip_height: u64,
     /// When the tip last advanced.
     tip_advanced_at: Duration,
     peers: BTreeMap<PublicKey, SyncPeer>,
     /// The ranges by their first height. They neither overlap nor leave gaps.
     ranges_by_first_height: BTreeMap<u64, SyncRange>,
     /// Set while the request for the lowest range is overdue.
-    hedging: Option<HedgedBlockRequest>,
+    hedged_request: Option<HedgedBlockRequest>,
     download_speed: SpeedMeter,
     /// The peer that sent the batch that is being applied, and the last height of that batch.
-    batch_being_applied: Option<(PublicKey, u64)>,
+    applying_peer_and_last_height: Option<(PublicKey, u64)>,
     /// Highest height of which consensus has seen an authenticated message.
     highest_height_seen: u64,
     /// When the peers were last asked for their statuses.
@@ -335,13 +335,13 @@ impl SyncMachine {
     /// Creates a machine that fetches every block above `tip`, and never uses state sync.
     pub(crate) fn new(tip: Height) -> Self {
         Self {
-            tip: tip.0,
+            own_tip_height: tip.0,
             tip_advanced_at: Duration::ZERO,
             peers: BTreeMap::new(),
             ranges_by_first_height: BTreeMap::new(),
-            hedging: None,
+            hedged_request: None,
             download_speed: SpeedMeter::default(),
-            batch_being_applied: None,
+            applying_peer_and_last_height: None,
             highest_height_seen: 0,
             statuses_requested_at: None,
             is_catching_up: false,
@@ -361,7 +361,7 @@ impl SyncMachine {
     pub(crate) fn with_state_sync(mut self, mode: SyncMode, origin: Origin) -> Self {
         self.mode = mode;
         self.genesis_height = origin;
-        self.is_new_node = mode != SyncMode::Full && self.tip == origin.height().0;
+        self.is_new_node = mode != SyncMode::Full && self.own_tip_height == origin.height().0;
         self
     }
 
@@ -380,7 +380,7 @@ impl SyncMachine {
 
         match self.role {
             SyncRole::Follower { retained_blocks } if !is_first_sync => {
-                Height(self.tip.saturating_add(retained_blocks))
+                Height(self.own_tip_height.saturating_add(retained_blocks))
             }
             SyncRole::Follower { .. } | SyncRole::Peer => Height(0),
         }
@@ -437,7 +437,10 @@ impl SyncMachine {
 
     /// Returns whether the answer to a request is still of use.
     pub(crate) fn awaits_answer(&self, id: RequestId) -> bool {
-        let hedge = self.hedging.as_ref().and_then(|hedging| hedging.hedge);
+        let hedge = self
+            .hedged_request
+            .as_ref()
+            .and_then(|hedging| hedging.hedge);
         self.find_request(id).is_some() || hedge.is_some_and(|hedge| hedge.id == id)
     }
 
@@ -452,15 +455,15 @@ impl SyncMachine {
         let is_any_peer_ahead = self
             .peers
             .values()
-            .any(|peer| peer.reported_height > self.tip);
-        !is_any_peer_ahead && self.hinted_tip() <= self.tip
+            .any(|peer| peer.reported_height > self.own_tip_height);
+        !is_any_peer_ahead && self.hinted_tip() <= self.own_tip_height
     }
 
     /// Returns the progress of sync. The runner fills in the progress of state sync.
     pub(crate) fn status(&self, now: Duration) -> SyncStatus {
         SyncStatus {
-            tip: Height(self.tip),
-            highest_peer_height: Height(self.target(now).max(self.tip)),
+            own_tip_height: Height(self.own_tip_height),
+            highest_peer_height: Height(self.target(now).max(self.own_tip_height)),
             is_syncing: self.is_syncing(),
             is_blocked_by_pruning: self.role != SyncRole::Peer
                 && !self.is_state_sync_allowed(now)
@@ -513,7 +516,7 @@ impl SyncMachine {
                 range.stage = RangeStage::Unrequested(BTreeSet::new());
             }
         }
-        if let Some(hedging) = &mut self.hedging {
+        if let Some(hedging) = &mut self.hedged_request {
             hedging.hedge.take_if(|hedge| hedge.peer == *key);
         }
     }
@@ -542,13 +545,16 @@ impl SyncMachine {
 
         range.stage = RangeStage::Unrequested(BTreeSet::from([request.peer]));
         if let Some(peer) = self.peers.get_mut(&request.peer) {
-            peer.open_requests = peer.open_requests.saturating_sub(1);
+            peer.open_request_count = peer.open_request_count.saturating_sub(1);
         }
     }
 
     /// Ends the open hedge and returns it, if it has this ID.
     fn take_hedge(&mut self, id: RequestId) -> Option<OpenRequest> {
-        self.hedging.as_mut()?.hedge.take_if(|hedge| hedge.id == id)
+        self.hedged_request
+            .as_mut()?
+            .hedge
+            .take_if(|hedge| hedge.id == id)
     }
 
     /// Counts a peer's failure, and starts its back-off.
@@ -570,8 +576,8 @@ impl SyncMachine {
         actions: &mut Vec<SyncAction>,
     ) {
         let hedge = self.take_hedge(id);
-        let original_id = match (hedge, &self.hedging) {
-            (Some(_), Some(hedging)) => hedging.original.id,
+        let original_id = match (hedge, &self.hedged_request) {
+            (Some(_), Some(hedging)) => hedging.overdue_request.id,
             _ => id,
         };
         let Some((first_height, request)) = self.find_request(original_id) else {
@@ -675,7 +681,7 @@ impl SyncMachine {
         actions: &mut Vec<SyncAction>,
     ) {
         self.advance_tip(now, tip);
-        let Some((sender, batch_end)) = self.batch_being_applied.take() else {
+        let Some((sender, batch_end)) = self.applying_peer_and_last_height.take() else {
             return;
         };
 
@@ -694,12 +700,13 @@ impl SyncMachine {
         }
 
         // Request the part of the batch that was not applied again, preferably from another peer.
-        if self.tip < batch_end {
+        if self.own_tip_height < batch_end {
             let remainder = SyncRange {
                 last_height: batch_end,
                 stage: RangeStage::Unrequested(BTreeSet::from([sender])),
             };
-            self.ranges_by_first_height.insert(self.tip + 1, remainder);
+            self.ranges_by_first_height
+                .insert(self.own_tip_height + 1, remainder);
         }
     }
 
@@ -720,8 +727,8 @@ impl SyncMachine {
     }
 
     fn advance_tip(&mut self, now: Duration, tip: u64) {
-        if tip > self.tip {
-            self.tip = tip;
+        if tip > self.own_tip_height {
+            self.own_tip_height = tip;
             self.tip_advanced_at = now;
         }
     }
@@ -734,16 +741,16 @@ impl SyncMachine {
         while let Some(mut entry) = self.ranges_by_first_height.first_entry() {
             let first_height = *entry.key();
             let last_height = entry.get().last_height;
-            if first_height > self.tip {
+            if first_height > self.own_tip_height {
                 break;
             }
 
             // The chain holds the whole range. Drop the range, and its request if one is open.
-            if last_height <= self.tip {
+            if last_height <= self.own_tip_height {
                 if let RangeStage::Requested(request) = entry.remove().stage
                     && let Some(peer) = self.peers.get_mut(&request.peer)
                 {
-                    peer.open_requests = peer.open_requests.saturating_sub(1);
+                    peer.open_request_count = peer.open_request_count.saturating_sub(1);
                 }
                 continue;
             }
@@ -756,21 +763,22 @@ impl SyncMachine {
                 RangeStage::Received {
                     blocks, bytes, gas, ..
                 } => {
-                    let obsolete_count = (self.tip - first_height + 1) as usize;
+                    let obsolete_count = (self.own_tip_height - first_height + 1) as usize;
                     blocks.drain(..obsolete_count);
                     *bytes = total_bytes(blocks);
                     *gas = total_gas(blocks);
                 }
             }
             let range = entry.remove();
-            self.ranges_by_first_height.insert(self.tip + 1, range);
+            self.ranges_by_first_height
+                .insert(self.own_tip_height + 1, range);
         }
     }
 
     /// Decides whether sync fetches the missing blocks, or leaves them to consensus.
     fn start_or_stop_catching_up(&mut self, now: Duration) {
         let target = self.target(now);
-        if target <= self.tip {
+        if target <= self.own_tip_height {
             self.is_catching_up = false;
 
             // A new node has caught up only if some peer reports a block. The target is also low
@@ -780,10 +788,10 @@ impl SyncMachine {
             }
         } else if !self.is_catching_up {
             let stalled_for = self.time_since_tip_advanced(now);
-            let is_far_behind = target - self.tip >= IMMEDIATE_FETCH_LAG_BLOCKS;
+            let is_far_behind = target - self.own_tip_height >= IMMEDIATE_FETCH_LAG_BLOCKS;
             let is_stalled = stalled_for >= STALL_TIMEOUT;
             let is_behind_consensus =
-                self.hinted_tip() > self.tip && stalled_for >= HINTED_STALL_TIMEOUT;
+                self.hinted_tip() > self.own_tip_height && stalled_for >= HINTED_STALL_TIMEOUT;
             self.is_catching_up = is_far_behind || is_stalled || is_behind_consensus;
         }
 
@@ -802,7 +810,7 @@ impl SyncMachine {
     /// Asks all peers for their statuses, if the tip is stalled and consensus messages show a block
     /// that no peer has reported. Sync requests a block only from a peer that has reported it.
     fn refresh_stale_statuses(&mut self, now: Duration, actions: &mut Vec<SyncAction>) {
-        let are_statuses_stale = self.hinted_tip() > self.target(now).max(self.tip);
+        let are_statuses_stale = self.hinted_tip() > self.target(now).max(self.own_tip_height);
         let is_stalled = self.time_since_tip_advanced(now) >= HINTED_STALL_TIMEOUT;
         let is_refresh_due = self
             .statuses_requested_at
@@ -817,11 +825,11 @@ impl SyncMachine {
     /// Returns whether this node would reach `height` by state sync rather than by fetching blocks.
     fn prefers_state_sync_to(&self, height: u64) -> bool {
         let needs_first_state =
-            self.lacks_state && self.mode != SyncMode::Full && height > self.tip;
+            self.lacks_state && self.mode != SyncMode::Full && height > self.own_tip_height;
         needs_first_state
             || self
                 .mode
-                .prefers_state_sync(self.genesis_height, self.tip, height)
+                .prefers_state_sync(self.genesis_height, self.own_tip_height, height)
     }
 
     /// Returns whether the settings allow this node to skip the blocks up to the target.
@@ -831,24 +839,24 @@ impl SyncMachine {
 
     /// Returns the peers that report blocks above the tip, except those in back-off.
     fn peers_ahead(&self, now: Duration) -> impl Iterator<Item = (&PublicKey, &SyncPeer)> {
-        self.peers
-            .iter()
-            .filter(move |(_, peer)| !peer.is_in_backoff(now) && peer.reported_height > self.tip)
+        self.peers.iter().filter(move |(_, peer)| {
+            !peer.is_in_backoff(now) && peer.reported_height > self.own_tip_height
+        })
     }
 
     /// Returns whether the tip stands still because all peers ahead have pruned the next block.
     fn is_next_block_pruned(&self, now: Duration) -> bool {
         self.time_since_tip_advanced(now) >= PRUNED_BLOCK_TIMEOUT
-            && self.target(now) > self.tip
+            && self.target(now) > self.own_tip_height
             && self
                 .peers_ahead(now)
-                .all(|(_, peer)| peer.oldest_height > self.tip + 1)
+                .all(|(_, peer)| peer.oldest_height > self.own_tip_height + 1)
     }
 
     /// Switches from fetching blocks to state sync if the node is far behind, in blocks or in gas,
     /// or if every peer has pruned the next block.
     fn start_state_sync_if_due(&mut self, now: Duration, actions: &mut Vec<SyncAction>) {
-        let is_busy = self.is_state_sync_running || self.batch_being_applied.is_some();
+        let is_busy = self.is_state_sync_running || self.applying_peer_and_last_height.is_some();
         if !self.is_catching_up || is_busy || now < self.state_sync_not_before {
             return;
         }
@@ -894,7 +902,7 @@ impl SyncMachine {
         // State sync skips the blocks of the ranges, so forget the ranges and their open requests.
         self.ranges_by_first_height.clear();
         for peer in self.peers.values_mut() {
-            peer.open_requests = 0;
+            peer.open_request_count = 0;
         }
 
         self.is_state_sync_running = true;
@@ -913,14 +921,14 @@ impl SyncMachine {
         let target = self.target(now);
         while self.ranges_by_first_height.len() < MAX_RANGES {
             let batch_end = self
-                .batch_being_applied
+                .applying_peer_and_last_height
                 .map_or(0, |(_, last_height)| last_height);
             let ranges_end = self
                 .ranges_by_first_height
                 .values()
                 .next_back()
                 .map_or(0, |last| last.last_height);
-            let first_height = ranges_end.max(batch_end).max(self.tip) + 1;
+            let first_height = ranges_end.max(batch_end).max(self.own_tip_height) + 1;
             if first_height > target {
                 break;
             }
@@ -945,7 +953,7 @@ impl SyncMachine {
             // The lowest range may exceed the limit, because the buffer cannot drain without it.
             // That does not hold while a batch is being applied: if the batch is rejected, it
             // becomes the lowest range again, and two ranges would exceed the limit.
-            let is_next_to_apply = index == 0 && self.batch_being_applied.is_none();
+            let is_next_to_apply = index == 0 && self.applying_peer_and_last_height.is_none();
             let is_buffer_full = buffered_bytes + MAX_SYNC_RESPONSE_BYTES > MAX_BUFFERED_BYTES;
             if is_buffer_full && !is_next_to_apply {
                 break;
@@ -964,14 +972,14 @@ impl SyncMachine {
             let Some(peer) = self.peers.get_mut(&key) else {
                 continue;
             };
-            peer.open_requests += 1;
+            peer.open_request_count += 1;
             buffered_bytes += MAX_SYNC_RESPONSE_BYTES;
 
             let request = OpenRequest {
                 id: self.next_request_id,
                 peer: key,
                 block_count: peer
-                    .max_request_blocks
+                    .max_blocks_per_request
                     .min(range.last_height - first_height + 1),
                 sent_at: now,
             };
@@ -994,18 +1002,20 @@ impl SyncMachine {
                     _ => None,
                 });
         let Some((first_height, original)) = overdue else {
-            self.hedging = None;
+            self.hedged_request = None;
             return;
         };
 
-        self.hedging
-            .take_if(|hedging| hedging.original.id != original.id);
-        let hedging = self.hedging.get_or_insert_with(|| HedgedBlockRequest {
-            original,
-            hedge: None,
-            tried_peers: BTreeSet::new(),
-            next_hedge_not_before: now,
-        });
+        self.hedged_request
+            .take_if(|hedging| hedging.overdue_request.id != original.id);
+        let hedging = self
+            .hedged_request
+            .get_or_insert_with(|| HedgedBlockRequest {
+                overdue_request: original,
+                hedge: None,
+                tried_peers: BTreeSet::new(),
+                next_hedge_not_before: now,
+            });
 
         // A hedge that has run out is no fault of its peer: the line may be the cause. Leave the
         // line to the original request until that is twice as old.
@@ -1053,14 +1063,14 @@ impl SyncMachine {
 
     /// Starts to apply the lowest range, if it has arrived and no other batch is being applied.
     fn apply_next_batch(&mut self, actions: &mut Vec<SyncAction>) {
-        if self.batch_being_applied.is_some() {
+        if self.applying_peer_and_last_height.is_some() {
             return;
         }
         let Some(entry) = self.ranges_by_first_height.first_entry() else {
             return;
         };
 
-        let follows_tip = *entry.key() == self.tip + 1;
+        let follows_tip = *entry.key() == self.own_tip_height + 1;
         let has_arrived = matches!(entry.get().stage, RangeStage::Received { .. });
         if !follows_tip || !has_arrived {
             return;
@@ -1068,7 +1078,7 @@ impl SyncMachine {
 
         let range = entry.remove();
         if let RangeStage::Received { peer, blocks, .. } = range.stage {
-            self.batch_being_applied = Some((peer, range.last_height));
+            self.applying_peer_and_last_height = Some((peer, range.last_height));
             actions.push(SyncAction::Apply(blocks));
         }
     }
@@ -1135,7 +1145,7 @@ fn best_peer(
             let lacks_end_of_range = peer.reported_height < last_height;
             (
                 lacks_end_of_range,
-                peer.open_requests,
+                peer.open_request_count,
                 peer.failure_count,
                 Reverse(peer.bytes_per_second),
                 **key,

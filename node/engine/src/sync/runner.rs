@@ -138,7 +138,7 @@ pub struct SyncHandle {
     /// Permits to serve a request of any peer.
     serving_permits: Arc<Semaphore>,
     /// Permits to serve a state sync request of an approved peer.
-    approved_peer_permits: Arc<Semaphore>,
+    approved_state_sync_permits: Arc<Semaphore>,
     approved_peers: watch::Sender<BTreeSet<PublicKey>>,
 }
 
@@ -262,7 +262,8 @@ impl SyncHandle {
     ) {
         let try_acquire = |permits: &Arc<Semaphore>| Arc::clone(permits).try_acquire_owned().ok();
         let permit = if requester == StateSyncPriority::Approved {
-            try_acquire(&self.approved_peer_permits).or_else(|| try_acquire(&self.serving_permits))
+            try_acquire(&self.approved_state_sync_permits)
+                .or_else(|| try_acquire(&self.serving_permits))
         } else {
             try_acquire(&self.serving_permits)
         };
@@ -305,7 +306,7 @@ pub fn start(
     let (committed_sender, committed_receiver) = watch::channel(tip);
     let (height_seen_sender, height_seen_receiver) = watch::channel(Height(0));
     let (status_sender, status_receiver) = watch::channel(SyncStatus {
-        tip,
+        own_tip_height: tip,
         highest_peer_height: tip,
         ..SyncStatus::default()
     });
@@ -346,7 +347,7 @@ pub fn start(
         status: status_receiver,
         block_source,
         serving_permits: Arc::new(Semaphore::new(MAX_SERVED_REQUESTS)),
-        approved_peer_permits: Arc::new(Semaphore::new(RESERVED_SERVED_REQUESTS)),
+        approved_state_sync_permits: Arc::new(Semaphore::new(RESERVED_SERVED_REQUESTS)),
         approved_peers: watch::Sender::default(),
     };
     (handle, task)
@@ -385,9 +386,9 @@ struct SyncRunner {
 struct RunningRequest {
     task: AbortHandle,
     /// Counts the bytes that arrive from the request's source.
-    received: ByteCounter,
+    received_bytes: ByteCounter,
     /// The total of `received` at the last step of the state machine.
-    counted_bytes: u64,
+    bytes_at_last_step: u64,
 }
 
 impl SyncRunner {
@@ -475,14 +476,14 @@ impl SyncRunner {
         // All requests to one upstream share a counter, so add each counter's bytes only once.
         let mut new_bytes_by_counter: Vec<(ByteCounter, u64)> = Vec::new();
         for request in self.open_requests.values_mut() {
-            let total = request.received.total();
-            let new_bytes = total - mem::replace(&mut request.counted_bytes, total);
+            let total = request.received_bytes.total();
+            let new_bytes = total - mem::replace(&mut request.bytes_at_last_step, total);
 
             let is_already_counted = new_bytes_by_counter
                 .iter()
-                .any(|(counter, _)| counter.is_same(&request.received));
+                .any(|(counter, _)| counter.is_same(&request.received_bytes));
             if !is_already_counted {
-                new_bytes_by_counter.push((request.received.clone(), new_bytes));
+                new_bytes_by_counter.push((request.received_bytes.clone(), new_bytes));
             }
         }
 
@@ -523,8 +524,8 @@ impl SyncRunner {
                 let received = source.received_bytes().cloned().unwrap_or_default();
                 let answer = async move { (id, source.blocks(from, count).await) };
                 let request = RunningRequest {
-                    counted_bytes: received.total(),
-                    received,
+                    bytes_at_last_step: received.total(),
+                    received_bytes: received,
                     task: self.block_requests.spawn(answer),
                 };
                 self.open_requests.insert(id, request);
@@ -570,7 +571,7 @@ impl SyncRunner {
         self.status.send_if_modified(|published| {
             if published.is_syncing != status.is_syncing {
                 tracing::info!(
-                    tip = status.tip.0,
+                    tip = status.own_tip_height.0,
                     target = status.highest_peer_height.0,
                     syncing = status.is_syncing,
                     "sync"

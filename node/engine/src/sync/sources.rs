@@ -112,7 +112,7 @@ pub struct UpstreamOffer {
 pub struct ChainDataSources {
     network: Network,
     /// The readers of stored history.
-    stored_history: watch::Sender<Vec<SourceWithBlocks>>,
+    stored_history_sources: watch::Sender<Vec<SourceWithBlocks>>,
     upstreams: watch::Sender<BTreeMap<PublicKey, UpstreamOffer>>,
 }
 
@@ -121,14 +121,14 @@ impl ChainDataSources {
     pub fn new(network: Network) -> Self {
         Self {
             network,
-            stored_history: watch::Sender::default(),
+            stored_history_sources: watch::Sender::default(),
             upstreams: watch::Sender::default(),
         }
     }
 
     /// Replaces the readers of [stored history](axolotl_chain::stored).
     pub fn set_stored_history(&self, offers: Vec<SourceWithBlocks>) {
-        self.stored_history.send_replace(offers);
+        self.stored_history_sources.send_replace(offers);
     }
 
     /// Adds or updates an upstream. Sync identifies the upstream by `key`, as it does a peer.
@@ -147,7 +147,7 @@ impl ChainDataSources {
         let received_bytes = ByteCounter::default();
         Arc::new(PeerSource {
             network: self.network.counting_answers(received_bytes.clone()),
-            key,
+            peer_key: key,
             received_bytes,
         })
     }
@@ -155,7 +155,7 @@ impl ChainDataSources {
     /// Returns the sources that are available now: peers, then upstreams, then stored history.
     pub fn offers(&self) -> Vec<SourceWithBlocks> {
         let peers = self.network.peers();
-        let stored_offers = self.stored_history.borrow().clone();
+        let stored_offers = self.stored_history_sources.borrow().clone();
         let upstreams = self.upstreams.borrow().clone();
 
         // Assume no upper limit on the heights that a source serves: a peer may have stored blocks
@@ -167,7 +167,7 @@ impl ChainDataSources {
             if let Some(status) = &peer.status {
                 offers.push(SourceWithBlocks {
                     source: self.peer(peer.key),
-                    held_blocks: blocks_from(status.oldest_height),
+                    held_blocks: blocks_from(status.oldest_held_height),
                 });
             }
         }
@@ -237,13 +237,13 @@ impl ChainDataSources {
 /// A peer of the network, as a source.
 struct PeerSource {
     network: Network,
-    key: PublicKey,
+    peer_key: PublicKey,
     received_bytes: ByteCounter,
 }
 
 impl fmt::Display for PeerSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.key.fmt(f)
+        self.peer_key.fmt(f)
     }
 }
 
@@ -256,32 +256,32 @@ pub(crate) fn into_source_future<'a, T>(
 
 impl ChainDataSource for PeerSource {
     fn peer(&self) -> Option<PublicKey> {
-        Some(self.key)
+        Some(self.peer_key)
     }
 
     fn blocks(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
-        into_source_future(self.network.request_blocks(self.key, first, count))
+        into_source_future(self.network.request_blocks(self.peer_key, first, count))
     }
 
     fn old_blocks(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<SyncBlock>> {
-        into_source_future(self.network.request_old_blocks(self.key, first, count))
+        into_source_future(self.network.request_old_blocks(self.peer_key, first, count))
     }
 
     fn receipts(&self, first: Height, count: u32) -> SourceFuture<'_, Vec<Bytes>> {
-        into_source_future(self.network.request_receipts(self.key, first, count))
+        into_source_future(self.network.request_receipts(self.peer_key, first, count))
     }
 
     fn state(&self, request: Bytes) -> SourceFuture<'_, Option<Bytes>> {
-        into_source_future(self.network.request_snapshot(self.key, request))
+        into_source_future(self.network.request_snapshot(self.peer_key, request))
     }
 
     fn refresh(&self) -> SourceFuture<'_, ()> {
         // The answer can be dropped, because the network also delivers every status as an event.
-        into_source_future(async { self.network.request_status(self.key).await.map(drop) })
+        into_source_future(async { self.network.request_status(self.peer_key).await.map(drop) })
     }
 
     fn charge(&self, fault: PeerFault) {
-        self.network.report(self.key, fault);
+        self.network.report(self.peer_key, fault);
     }
 
     fn received_bytes(&self) -> Option<&ByteCounter> {

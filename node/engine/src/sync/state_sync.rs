@@ -318,8 +318,12 @@ impl StateSyncer {
     ) -> Result<Height, StateSyncAttemptError> {
         // Try to resume an interrupted download, unless it came from another peer.
         let resume_height = unfinished
-            .filter(|download| download.peer.is_none_or(|peer| peer == session.peer))
-            .map(|download| download.height);
+            .filter(|download| {
+                download
+                    .serving_peer
+                    .is_none_or(|peer| peer == session.peer)
+            })
+            .map(|download| download.target_height);
         let download = shutdown
             .run_until_cancelled(self.prepare_download(session, resume_height, retention_horizon))
             .await
@@ -446,8 +450,8 @@ impl StateSyncer {
             return Err(StateSyncAttemptError::BelowTrustedBlock(trusted.height));
         }
 
-        let served_header =
-            read_header(&served_block.block).map_err(|_| StateSyncAttemptError::MalformedAnswer)?;
+        let served_header = read_header(&served_block.encoded_block)
+            .map_err(|_| StateSyncAttemptError::MalformedAnswer)?;
         let at_served = TrustedBlockDescendant::new(served_height, served_header.hash_slow());
         let at_trusted = TrustedBlockDescendant::new(trusted.height, trusted.hash);
         let (mut lineage, descendant) = if is_below_trusted {
@@ -567,7 +571,7 @@ async fn peers_to_try(
     mut peers: Vec<PublicKey>,
     unfinished: Option<&UnfinishedStateSync>,
 ) -> Vec<PublicKey> {
-    let previous_peer = unfinished.and_then(|download| download.peer);
+    let previous_peer = unfinished.and_then(|download| download.serving_peer);
     if let Some(previous_peer) = previous_peer
         && !peers.contains(&previous_peer)
         && timeout(

@@ -9,8 +9,8 @@ use super::machine::IMMEDIATE_FETCH_LAG_BLOCKS;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SyncStatus {
     /// Height of this node's chain.
-    pub tip: Height,
-    /// Highest height that a peer reports, ignoring peers in back-off. Never below `tip`.
+    pub own_tip_height: Height,
+    /// Highest height that a peer reports, ignoring peers in back-off. Never below `own_tip_height`.
     pub highest_peer_height: Height,
     /// Whether the node is fetching blocks, is running state sync, or still has no state.
     pub is_syncing: bool,
@@ -29,6 +29,6 @@ impl SyncStatus {
     pub fn is_caught_up(&self) -> bool {
         self.peer_count > 0
             && !self.is_syncing
-            && self.highest_peer_height.0 - self.tip.0 < IMMEDIATE_FETCH_LAG_BLOCKS
+            && self.highest_peer_height.0 - self.own_tip_height.0 < IMMEDIATE_FETCH_LAG_BLOCKS
     }
 }

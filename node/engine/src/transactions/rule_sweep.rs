@@ -27,11 +27,11 @@ const MAX_STEP_TRANSACTIONS: usize = 512;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RuleSweep {
     /// Sender and nonce of the transaction at which the next step resumes.
-    resume_from: (Address, u64),
+    next_sender_and_nonce: (Address, u64),
     /// The pool's newest arrival at the last step. Transactions that arrived later are skipped:
     /// they may come from a peer that has a block which this node lacks, and are usually in a block
     /// before the next step.
-    settled_arrival: u64,
+    newest_arrival_at_last_step: u64,
 }
 
 impl RuleSweep {
@@ -42,8 +42,8 @@ impl RuleSweep {
 
         // Fetch one transaction more than a step checks, to learn where the next step resumes.
         let waiting = txpool.waiting_since(
-            self.settled_arrival,
-            self.resume_from,
+            self.newest_arrival_at_last_step,
+            self.next_sender_and_nonce,
             MAX_STEP_TRANSACTIONS + 1,
         );
 
@@ -51,8 +51,8 @@ impl RuleSweep {
         for (count, tx) in waiting.iter().enumerate() {
             if count == MAX_STEP_TRANSACTIONS || gas_used >= MAX_STEP_GAS {
                 return Self {
-                    resume_from: (tx.sender(), tx.nonce()),
-                    settled_arrival,
+                    next_sender_and_nonce: (tx.sender(), tx.nonce()),
+                    newest_arrival_at_last_step: settled_arrival,
                 };
             }
 
@@ -66,7 +66,7 @@ impl RuleSweep {
         }
 
         Self {
-            settled_arrival,
+            newest_arrival_at_last_step: settled_arrival,
             ..Self::default()
         }
     }

@@ -31,12 +31,12 @@ async fn start(directory: &std::path::Path) -> (TransactionGossip, TransactionTa
         height: Height(0),
         head_hash: Hash([0; 32]),
         epoch: Epoch(0),
-        oldest_height: Height(0),
+        oldest_held_height: Height(0),
         sealed_epoch: None,
-        is_unfit: false,
-        version: String::new(),
+        is_unfit_to_vote: false,
+        software_version: String::new(),
         receiver_highest_vote: None,
-        receiver_seal: None,
+        receiver_sealed_note: None,
     };
     let status = Arc::new(move |_: &PublicKey| status.clone());
     let started = Network::start(config, status, &mut Default::default()).await;

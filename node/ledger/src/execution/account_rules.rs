@@ -68,7 +68,7 @@ pub struct AccountRulesCheck {
 /// Administrators are exempt, so that they can repair a rule that refuses everyone.
 pub(super) fn contract_for(params: &ChainParams, role: AccountRole) -> Option<Address> {
     let contract = params
-        .account_rules
+        .account_rules_contract
         .filter(|_| role < AccountRole::Administrator)?;
     Some(Address::from(contract.0))
 }

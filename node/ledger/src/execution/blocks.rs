@@ -118,7 +118,7 @@ pub fn build_block(
                 txs.discard(&tx, &why);
             }
             Err(EvmRejection::Transaction(why)) => {
-                txs.skip_sender(&tx, &SenderSkipReason::Invalid(why))
+                txs.skip_sender(&tx, &SenderSkipReason::Invalid(why));
             }
             Err(EvmRejection::State(error)) => return Err(error.into()),
             Err(EvmRejection::Interrupted) => txs.interrupted(&tx),

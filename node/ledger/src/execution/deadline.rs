@@ -260,21 +260,21 @@ pub(super) struct TimeLimitedPrecompiles {
     eth_precompiles: EthPrecompiles,
     /// The addresses that state overrides have changed. Each maps to the original address of the
     /// precompile that was moved there, or to `None` if its precompile was removed.
-    overridden_addresses: BTreeMap<Address, Option<Address>>,
+    original_address_by_override: BTreeMap<Address, Option<Address>>,
 }
 
 impl TimeLimitedPrecompiles {
     fn new(spec: SpecId) -> Self {
         Self {
             eth_precompiles: EthPrecompiles::new(spec),
-            overridden_addresses: BTreeMap::new(),
+            original_address_by_override: BTreeMap::new(),
         }
     }
 
     /// Returns the original address of the precompile that a call to `address` runs, if any.
     pub(super) fn original_address(&self, address: &Address) -> Option<Address> {
         let unchanged = self.eth_precompiles.contains(address).then_some(*address);
-        self.overridden_addresses
+        self.original_address_by_override
             .get(address)
             .copied()
             .unwrap_or(unchanged)
@@ -282,14 +282,17 @@ impl TimeLimitedPrecompiles {
 
     /// Returns whether a precompile was moved to this address.
     pub(super) fn is_destination(&self, address: &Address) -> bool {
-        matches!(self.overridden_addresses.get(address), Some(Some(_)))
+        matches!(
+            self.original_address_by_override.get(address),
+            Some(Some(_))
+        )
     }
 
     /// Removes the precompile at `address`, if any, and puts it at `destination` if that is given.
     pub(super) fn remove_or_move(&mut self, address: &Address, destination: Option<Address>) {
         if let Some(original) = self.original_address(address) {
-            self.overridden_addresses.insert(*address, None);
-            self.overridden_addresses
+            self.original_address_by_override.insert(*address, None);
+            self.original_address_by_override
                 .extend(destination.map(|to| (to, Some(original))));
         }
     }

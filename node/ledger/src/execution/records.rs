@@ -92,8 +92,9 @@ fn decode(spec: &ChainSpec, request: &[u8]) -> Result<SignedRecord, BlockRequest
     // Release 6eadb4c encoded records in a shorter form. That form is valid only on a chain that
     // this old release could run, which is a chain without a log limit. On any other chain, release
     // c010081 would reject the block.
-    let is_allowed =
-        |signed: &SignedRecord| spec.max_log_bytes.is_none() || request.len() == 1 + signed.size();
+    let is_allowed = |signed: &SignedRecord| {
+        spec.max_log_bytes_per_block.is_none() || request.len() == 1 + signed.size()
+    };
     decode_record(request)
         .filter(is_allowed)
         .ok_or(BlockRequestFault::NoRecord)
@@ -176,7 +177,7 @@ fn check_due_record(
     let has_owners = due.preceding_validator_set.ownership().is_some();
     let locked_block_starts_epoch = signed
         .record
-        .handover
+        .lost_epoch_handover
         .iter()
         .flat_map(|handover| &handover.seal_statements)
         .filter_map(|signed| signed.statement.lock.as_ref())

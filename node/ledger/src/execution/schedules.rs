@@ -162,11 +162,11 @@ impl SystemAccountWrite {
             (U256::from_be_slice(&account.0), U256::from(role as u8))
         };
         let granted = roles
-            .grant
+            .accounts_to_grant
             .iter()
             .map(|account| slot(account, AccountRole::Administrator));
         let revoked = roles
-            .revoke
+            .accounts_to_revoke
             .iter()
             .map(|account| slot(account, AccountRole::Nobody));
         let replaceable_flag = is_replaceable.then_some((REPLACEABLE_SLOT, U256::from(1)));

@@ -61,7 +61,7 @@ pub struct SimulationContext<'a> {
     /// Whether nonces, fees and balances must be those of valid transactions.
     pub validates_calls: bool,
     /// Whether transfers of ether are reported as logs.
-    pub logs_transfers: bool,
+    pub should_log_ether_transfers: bool,
     /// The limit on the gas of all calls together.
     pub total_gas_cap: u64,
 }
@@ -201,7 +201,7 @@ fn simulate_block<'a>(
     override_state(&mut evm, &block.state_overrides)?;
     begin_block(&mut evm, &header).map_err(CallError::from)?;
     let mut evm = evm.with_inspector(LogCollector {
-        logs_transfers: simulation.logs_transfers,
+        should_log_ether_transfers: simulation.should_log_ether_transfers,
         ..LogCollector::default()
     });
 
@@ -384,7 +384,7 @@ pub fn unsigned_transaction(chain_id: u64, call: &CallRequest) -> TxEnvelope {
 /// logs of call frames that fail are dropped.
 #[derive(Default)]
 struct LogCollector {
-    logs_transfers: bool,
+    should_log_ether_transfers: bool,
     /// The logs of each call frame that has not ended, with the innermost frame last.
     open_frame_logs: Vec<Vec<(u64, Log)>>,
     /// The logs of the outermost frame, once it has succeeded.
@@ -400,7 +400,7 @@ impl LogCollector {
     }
 
     fn transfer(&mut self, from: Address, to: Address, value: U256) {
-        if !self.logs_transfers || value.is_zero() {
+        if !self.should_log_ether_transfers || value.is_zero() {
             return;
         }
         let topics = vec![TRANSFER_TOPIC, from.into_word(), to.into_word()];

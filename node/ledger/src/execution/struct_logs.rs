@@ -61,7 +61,7 @@ struct PendingTraceStep {
 
 /// Traces the instructions of one transaction at a time.
 pub(super) struct StructLogger<'a> {
-    out: StepJsonWriter<'a>,
+    step_writer: StepJsonWriter<'a>,
     options: GethDefaultTracingOptions,
     step_count: u64,
     pending_step: Option<PendingTraceStep>,
@@ -75,7 +75,7 @@ pub(super) struct StructLogger<'a> {
 impl<'a> StructLogger<'a> {
     pub(super) fn new(options: GethDefaultTracingOptions, sink: &'a dyn StepSink) -> Self {
         Self {
-            out: StepJsonWriter(sink),
+            step_writer: StepJsonWriter(sink),
             options,
             step_count: 0,
             pending_step: None,
@@ -86,7 +86,7 @@ impl<'a> StructLogger<'a> {
 
     /// Prepares for the next transaction.
     pub(super) fn reset(&mut self) {
-        *self = Self::new(self.options, self.out.0);
+        *self = Self::new(self.options, self.step_writer.0);
     }
 
     /// Writes the machine's state before an instruction.
@@ -100,7 +100,7 @@ impl<'a> StructLogger<'a> {
             return Ok(());
         }
 
-        let out = &mut self.out;
+        let out = &mut self.step_writer;
         let stack = &interpreter.stack;
         let pc = interpreter.bytecode.pc();
         let op = interpreter.bytecode.opcode();
@@ -156,12 +156,16 @@ impl<'a> StructLogger<'a> {
         };
 
         let cost = gas_before.saturating_sub(interpreter.gas.remaining());
-        write!(self.out, r#","gasCost":{cost}"#)?;
+        write!(self.step_writer, r#","gasCost":{cost}"#)?;
 
         let result = interpreter.bytecode.instruction_result();
         let halt = result.and_then(|result| SuccessOrHalt::<HaltReason>::from(result).to_halt());
         if let Some(reason) = &halt {
-            write!(self.out, r#","error":"{}""#, halt_reason(reason, context))?;
+            write!(
+                self.step_writer,
+                r#","error":"{}""#,
+                halt_reason(reason, context)
+            )?;
         }
 
         let value = match op {
@@ -181,19 +185,23 @@ impl<'a> StructLogger<'a> {
         let refund = self.refund_by_frame.last().unwrap_or(&0) + interpreter.gas.refunded();
         self.refund_by_frame.push(refund);
         if refund > 0 {
-            write!(self.out, r#","refund":{refund}"#)?;
+            write!(self.step_writer, r#","refund":{refund}"#)?;
         }
-        self.out.write_str("}")
+        self.step_writer.write_str("}")
     }
 
     /// Records a slot, and writes all the slots that the contract has touched.
     fn touch(&mut self, contract: Address, key: B256, value: B256) -> fmt::Result {
         let slots = self.touched_storage.entry(contract).or_default();
         slots.insert(key, value);
-        self.out.write_str(r#","storage":{"#)?;
+        self.step_writer.write_str(r#","storage":{"#)?;
         for (index, (key, value)) in slots.iter().enumerate() {
-            write!(self.out, r#"{}"{key}":"{value}""#, separator(index == 0))?;
+            write!(
+                self.step_writer,
+                r#"{}"{key}":"{value}""#,
+                separator(index == 0)
+            )?;
         }
-        self.out.write_str("}")
+        self.step_writer.write_str("}")
     }
 }

@@ -129,7 +129,7 @@ const LEVEL_BYTES: usize = 16;
 pub(super) struct TraceMemoryGuard<'a> {
     memory_budget: &'a dyn TraceMemory,
     /// Whether the library's tracer records each step, with its memory and hashed data.
-    records_steps: bool,
+    is_recording_steps: bool,
     /// The default tracer, which runs in place of the library's.
     struct_logger: Option<StructLogger<'a>>,
     /// Slots that each contract has touched.
@@ -194,7 +194,7 @@ impl<'a> Inspector<EvmContext<'a>> for TraceMemoryGuard<'_> {
         {
             self.is_memory_exhausted = logger.before(interpreter, context).is_err();
         }
-        if self.records_steps && !self.is_memory_exhausted {
+        if self.is_recording_steps && !self.is_memory_exhausted {
             self.take_step(interpreter);
         }
 
@@ -272,7 +272,7 @@ fn guarded_tracer(
     let tracer = DebugInspector::new(options).map_err(|error| tracer_error(&error))?;
     let guard = TraceMemoryGuard {
         memory_budget: memory,
-        records_steps,
+        is_recording_steps: records_steps,
         struct_logger: logger,
         touched_slots: BTreeMap::new(),
         is_memory_exhausted: false,
@@ -359,7 +359,7 @@ pub struct BlockReplay<'a> {
     base_fee: u64,
     block_hash: B256,
     /// Whether senders and deployers need a role.
-    has_permissions: bool,
+    requires_account_roles: bool,
     next_tx_index: usize,
 }
 
@@ -387,14 +387,14 @@ impl<'a> BlockReplay<'a> {
             evm,
             base_fee: header.base_fee_per_gas.unwrap_or_default(),
             block_hash,
-            has_permissions: rules.params.requires_account_roles,
+            requires_account_roles: rules.params.requires_account_roles,
             next_tx_index: 0,
         })
     }
 
     /// Applies the sender's role, as the execution of the block did.
     fn permit(&mut self, tx: &Transaction) -> Result<(), TraceError> {
-        if self.has_permissions {
+        if self.requires_account_roles {
             permit(&mut self.evm, tx.sender(), tx.is_create())?;
         }
         Ok(())

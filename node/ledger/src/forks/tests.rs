@@ -10,7 +10,7 @@ fn a_fork_schedule_round_trips_through_one_storage_slot() {
     for next in [None, Some(next)] {
         let in_force = Fork::OSAKA;
         let schedule = ForkSchedule {
-            in_force,
+            fork_before_next_activation: in_force,
             next_activation: next,
         };
         assert_eq!(from_slot(to_slot(&schedule).1), schedule);

@@ -35,13 +35,13 @@ impl StoredTrie<Account> for AccountTrie<'_> {
 /// The storage trie of an account.
 struct StorageTrie<'a> {
     state: &'a dyn FlatState,
-    account: B256,
+    hashed_address: B256,
 }
 
 impl StoredTrie<U256> for StorageTrie<'_> {
     fn branch(&self, prefix: &Nibbles) -> Result<Option<Arc<TrieBranch>>, StateError> {
         self.state.branch(&BranchKey {
-            storage_trie_account: Some(self.account),
+            storage_trie_account: Some(self.hashed_address),
             prefix: *prefix,
         })
     }
@@ -50,7 +50,7 @@ impl StoredTrie<U256> for StorageTrie<'_> {
         let mut leaves = Vec::with_capacity(BUCKET_LEAVES as usize);
         let mut put = |slot, value| leaves.push((slot, value));
         self.state
-            .storage_from(&self.account, first, last, &mut put)?;
+            .storage_from(&self.hashed_address, first, last, &mut put)?;
         Ok(leaves)
     }
 }
@@ -85,7 +85,7 @@ pub fn update_tries(
             prefix,
         };
         let new = updated.changed_branches.into_iter();
-        let old = updated.replaced_branches.into_iter();
+        let old = updated.previous_branch_values.into_iter();
         after.extend(new.map(|(prefix, branch)| (key(prefix), branch)));
         replaced.extend(old.map(|(prefix, branch)| (key(prefix), Some(branch))));
         updated.root
@@ -133,7 +133,14 @@ fn update_storage(
         let value = |value: &U256| (!value.is_zero()).then_some(*value);
         let changes: Vec<LeafChange<U256>> =
             slots.iter().map(|(slot, v)| (*slot, value(v))).collect();
-        let updated = trie::update(&StorageTrie { state, account }, &changes, cores)?;
+        let updated = trie::update(
+            &StorageTrie {
+                state,
+                hashed_address: account,
+            },
+            &changes,
+            cores,
+        )?;
         Ok((account, updated))
     };
 
@@ -174,7 +181,13 @@ pub fn prove_slot(
     slot: &B256,
 ) -> Result<Vec<Bytes>, StateError> {
     let account = *account;
-    trie::prove(&StorageTrie { state, account }, slot)
+    trie::prove(
+        &StorageTrie {
+            state,
+            hashed_address: account,
+        },
+        slot,
+    )
 }
 
 /// Returns the value of a slot as its trie encodes it.

@@ -15,14 +15,14 @@ fn status() -> PeerStatus {
             genesis_hash: Hash([1; 32]),
         },
         height: Height(300),
-        oldest_height: Height(1),
+        oldest_held_height: Height(1),
         head_hash: Hash([2; 32]),
         epoch: Epoch(4),
         sealed_epoch: Some(Epoch(3)),
-        is_unfit: false,
-        version: "axolotl/0.1.0".to_owned(),
+        is_unfit_to_vote: false,
+        software_version: "axolotl/0.1.0".to_owned(),
         receiver_highest_vote: Some(Bytes::from_static(&[9, 8])),
-        receiver_seal: Some(Bytes::from_static(&[7])),
+        receiver_sealed_note: Some(Bytes::from_static(&[7])),
     }
 }
 
@@ -31,7 +31,7 @@ fn block(height: u64) -> SyncBlock {
     SyncBlock {
         records: Vec::new(),
         encoded_block: Bytes::from(vec![5; 3]),
-        proof: FinalityProof::Certificate(CommitCertificate {
+        finality_proof: FinalityProof::Certificate(CommitCertificate {
             epoch: Epoch(1),
             height: Height(height),
             round: Round(2),
@@ -45,11 +45,11 @@ fn block(height: u64) -> SyncBlock {
 fn record() -> SignedRecord {
     let (authority, member) = (KeyPair::from_seed(&[4; 32]), KeyPair::from_seed(&[5; 32]));
     let ballot = Ballot {
-        registry_start: RegistryStart {
+        opening_registry_run: RegistryStart {
             start_number: 3,
             id: StartId([1; 16]),
         },
-        attempt: 2,
+        attempt_number: 2,
     };
     let record = EpochRecord {
         number: Epoch(9),
@@ -60,9 +60,9 @@ fn record() -> SignedRecord {
             public_key: member.public(),
             volume_id: VolumeId([5; 16]),
         }],
-        base_height: Height(7),
+        starts_after_height: Height(7),
         expiry_height: None,
-        handover: Some(Box::new(EpochHandover {
+        lost_epoch_handover: Some(Box::new(EpochHandover {
             ballot,
             seal_statements: Vec::new(),
             base_block_hash: Hash([6; 32]),
@@ -83,7 +83,7 @@ fn adopted() -> SyncBlock {
     SyncBlock {
         records: vec![record(), record()],
         encoded_block: Bytes::from(vec![5; 3]),
-        proof: FinalityProof::Record(Box::new(record())),
+        finality_proof: FinalityProof::Record(Box::new(record())),
     }
 }
 
@@ -153,7 +153,7 @@ async fn sync_requests_and_responses_match_their_golden_bytes() {
         .write_response(&name(), &mut bytes, response)
         .await
         .unwrap();
-    let (key, signature) = block(7).proof.certificate().unwrap().signatures[0];
+    let (key, signature) = block(7).finality_proof.certificate().unwrap().signatures[0];
     let proof = format!(
         "00{}{}{}{}01000000{}{}",
         "0100000000000000",
@@ -203,7 +203,13 @@ async fn transaction_messages_match_their_golden_bytes() {
     assert_eq!(read, InboundRequest::Good(request));
     let mut bytes = Vec::new();
     codec
-        .write_response(&name(), &mut bytes, TransactionsResponse { taken: 1 })
+        .write_response(
+            &name(),
+            &mut bytes,
+            TransactionsResponse {
+                accepted_for_checking_count: 1,
+            },
+        )
         .await
         .unwrap();
     assert_eq!(hex::encode(&bytes), "a16574616b656e01");
@@ -238,7 +244,7 @@ async fn a_status_or_a_request_near_overflow_does_not_decode() {
     let with = |height, epoch, sealed| {
         WireStatus::from(PeerStatus {
             height: Height(height),
-            oldest_height: Height(1),
+            oldest_held_height: Height(1),
             epoch: Epoch(epoch),
             sealed_epoch: Some(Epoch(sealed)),
             ..status()
@@ -286,7 +292,9 @@ fn unknown_fields_are_skipped_within_bounds() {
     let (list, tag) = (0x81, 0xc6);
     assert_eq!(
         with_unknown(&nested(list, 100)),
-        Ok(TransactionsResponse { taken: 7 })
+        Ok(TransactionsResponse {
+            accepted_for_checking_count: 7
+        })
     );
     assert!(with_unknown(&nested(list, MAX_CBOR_DEPTH)).is_err());
     assert!(with_unknown(&nested(tag, 1 << 20)).is_err());
@@ -325,19 +333,19 @@ async fn lists_longer_than_their_bound_are_refused() {
 #[test]
 fn a_long_version_is_cut_by_the_sender_and_refused_by_the_receiver() {
     let long = PeerStatus {
-        version: "ä".repeat(MAX_VERSION_LEN),
+        software_version: "ä".repeat(MAX_VERSION_LEN),
         ..status()
     };
     let mut wire = WireStatus::from(long);
-    assert_eq!(wire.version.len(), MAX_VERSION_LEN);
+    assert_eq!(wire.software_version.len(), MAX_VERSION_LEN);
     assert!(PeerStatus::try_from(wire.clone()).is_ok());
-    wire.version.push('x');
+    wire.software_version.push('x');
     assert!(matches!(
         PeerStatus::try_from(wire.clone()),
         Err(WireError::TooLarge { .. })
     ));
-    wire.version.clear();
-    wire.vote = Some(ByteBuf::from(vec![0; MAX_VOTE_BYTES + 1]));
+    wire.software_version.clear();
+    wire.receiver_highest_vote = Some(ByteBuf::from(vec![0; MAX_VOTE_BYTES + 1]));
     assert!(matches!(
         PeerStatus::try_from(wire),
         Err(WireError::TooLarge { .. })
@@ -348,16 +356,16 @@ fn a_long_version_is_cut_by_the_sender_and_refused_by_the_receiver() {
 fn proofs_and_records_are_bounded_and_checked() {
     let with = |records: Vec<Vec<u8>>, proof: Vec<u8>| {
         let wire = WireBlock {
-            records: records
+            encoded_epoch_records: records
                 .into_iter()
                 .map(|record| WireBytes(record.into()))
                 .collect(),
-            block: Bytes::new(),
-            proof: proof.into(),
+            encoded_block: Bytes::new(),
+            encoded_finality_proof: proof.into(),
         };
         Vec::<SyncBlock>::try_from(SyncResponse { blocks: vec![wire] })
     };
-    let good = borsh::to_vec(&block(1).proof).unwrap();
+    let good = borsh::to_vec(&block(1).finality_proof).unwrap();
     assert!(with(Vec::new(), good.clone()).is_ok());
     for long in [
         with(Vec::new(), vec![0; MAX_PROOF_BYTES + 1]),
@@ -376,10 +384,10 @@ fn proofs_and_records_are_bounded_and_checked() {
             (PublicKey([0; 32]), Signature([0; 64]));
             axolotl_common::membership::MAX_MEMBERS
         ],
-        ..block(1).proof.certificate().unwrap().clone()
+        ..block(1).finality_proof.certificate().unwrap().clone()
     };
     let wire = SyncResponse::from(vec![SyncBlock {
-        proof: most.into(),
+        finality_proof: most.into(),
         ..block(1)
     }]);
     assert!(

@@ -10,7 +10,7 @@ fn consensus(bytes: usize) -> NetworkEvent {
         token: GossipMessageToken {
             id: MessageId::from(vec![1]),
             source: PeerId::random(),
-            is_direct: false,
+            is_from_direct_topic: false,
             read_at: std::time::Instant::now(),
         },
     }
@@ -31,7 +31,7 @@ fn record(bytes: usize) -> NetworkEvent {
         token: GossipMessageToken {
             id: MessageId::from(vec![1]),
             source: PeerId::random(),
-            is_direct: false,
+            is_from_direct_topic: false,
             read_at: std::time::Instant::now(),
         },
     }

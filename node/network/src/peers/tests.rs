@@ -30,14 +30,14 @@ fn status() -> PeerStatus {
             genesis_hash: Hash([0; 32]),
         },
         height: Height(0),
-        oldest_height: Height(1),
+        oldest_held_height: Height(1),
         head_hash: Hash([0; 32]),
         epoch: Epoch(0),
         sealed_epoch: None,
-        is_unfit: false,
-        version: String::new(),
+        is_unfit_to_vote: false,
+        software_version: String::new(),
         receiver_highest_vote: None,
-        receiver_seal: None,
+        receiver_sealed_note: None,
     }
 }
 

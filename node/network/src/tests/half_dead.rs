@@ -173,7 +173,7 @@ async fn heartbeats_are_relayed_before_a_silent_connection_is_given_up() {
         author.network.publish_heartbeat(bytes).unwrap();
         let (_, _, token) = witness.expect_consensus().await;
         assert_eq!(author.network.connected().len(), 2, "given up first");
-        if !token.is_direct {
+        if !token.is_from_direct_topic {
             break;
         }
     }

@@ -120,7 +120,7 @@ fn rogue_swarm(seed: u8) -> Swarm<RogueBehaviour> {
             let mut gossip = gossipsub::Behaviour::new(anonymous, config).unwrap();
             gossip.subscribe(&topics.consensus).unwrap();
             gossip.subscribe(&topics.transactions).unwrap();
-            gossip.subscribe(&topics.records).unwrap();
+            gossip.subscribe(&topics.epoch_records).unwrap();
             RogueBehaviour {
                 gossip,
                 status: raw("/axolotl/status/1", rr::ProtocolSupport::Full),
@@ -144,14 +144,14 @@ async fn good_status() -> Vec<u8> {
     let status = WireStatus::from(PeerStatus {
         chain: chain(1),
         height: Height(1_000),
-        oldest_height: Height(1),
+        oldest_held_height: Height(1),
         head_hash: Hash([0; 32]),
         epoch: Epoch(0),
         sealed_epoch: None,
-        is_unfit: false,
-        version: String::new(),
+        is_unfit_to_vote: false,
+        software_version: String::new(),
         receiver_highest_vote: None,
-        receiver_seal: None,
+        receiver_sealed_note: None,
     });
     let mut bytes = Vec::new();
     codec::LimitedCodec::<WireStatus, WireStatus>::new(4_096, 4_096)
@@ -193,7 +193,7 @@ async fn rogue(seed: u8, victim: &Node, attack: Attack) -> JoinHandle<()> {
                     } else if let Attack::Record(bytes) = attack {
                         let mut message = vec![0xff; bytes];
                         message[..8].copy_from_slice(&count.to_le_bytes());
-                        let _ = swarm.behaviour_mut().gossip.publish(topics.records.clone(), message);
+                        let _ = swarm.behaviour_mut().gossip.publish(topics.epoch_records.clone(), message);
                     } else if let Attack::Gossip { consensus, bytes } = attack {
                         let mut message = vec![0xff; bytes];
                         message[..8].copy_from_slice(&count.to_le_bytes());

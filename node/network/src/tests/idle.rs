@@ -109,7 +109,7 @@ async fn a_directly_sent_heartbeat_is_not_relayed_but_votes_are() {
         a.network.publish_heartbeat(bytes).unwrap();
         let (_, _, token) = b.expect_consensus().await;
         // On a busy machine a pong may be late.
-        if token.is_direct {
+        if token.is_from_direct_topic {
             b.network.accept_heartbeat(token);
             break;
         }

@@ -116,7 +116,7 @@ async fn votes_are_relayed_where_their_author_does_not_reach_everybody() {
     a.allow(&[&b]).await;
     a.network.publish_directly(b"contested".to_vec()).unwrap();
     let (_, bytes, token) = b.expect_consensus().await;
-    assert!(token.is_direct);
+    assert!(token.is_from_direct_topic);
     b.network.accept_and_relay(token, &bytes);
     let (from, bytes, _) = c.expect_consensus().await;
     assert_eq!((from, &bytes[..]), (b.key(), &b"contested"[..]));
@@ -137,14 +137,17 @@ async fn an_offline_peer_turns_direct_sends_into_relayed_gossip_only_if_it_is_a_
         // Too long to be relayed to every listed peer.
         let proposal = vec![last_validator; limits::MAX_DIRECT_RELAY_BYTES / 2];
         author.publish_directly(proposal).unwrap();
-        assert_eq!(receiver.expect_consensus().await.2.is_direct, is_direct);
+        assert_eq!(
+            receiver.expect_consensus().await.2.is_from_direct_topic,
+            is_direct
+        );
         let transactions = [Bytes::from(vec![last_validator])];
         author.publish_transactions(&transactions).unwrap();
         let token = receiver.expect("transactions", |event| match event {
             NetworkEvent::Transactions { token, .. } => token,
             _ => None,
         });
-        assert_eq!(token.await.is_direct, is_direct);
+        assert_eq!(token.await.is_from_direct_topic, is_direct);
     }
 }
 
@@ -167,7 +170,7 @@ async fn an_observer_connected_to_one_validator_exchanges_gossip_with_another_th
 
     far.network.publish_directly(b"vote".to_vec()).unwrap();
     let (_, _, token) = near.expect_consensus().await;
-    assert!(token.is_direct);
+    assert!(token.is_from_direct_topic);
     near.network.accept(token);
     assert_eq!(&observer.expect_consensus().await.1[..], b"vote");
 
@@ -198,7 +201,7 @@ async fn an_accepted_direct_message_is_offered_to_a_peer_that_lacks_it() {
     c.expect_connected(&[b.key()]).await;
     a.network.publish_directly(b"direct".to_vec()).unwrap();
     let (_, _, token) = b.expect_consensus().await;
-    assert!(token.is_direct);
+    assert!(token.is_from_direct_topic);
     b.network.accept(token);
     let (from, bytes, _) = c.expect_consensus().await;
     assert_eq!((from, &bytes[..]), (b.key(), &b"direct"[..]));
@@ -211,7 +214,10 @@ async fn only_messages_within_the_size_limit_are_sent_directly_to_peers() {
     for (length, is_direct) in [(most, true), (most + 1, false)] {
         nodes[0].network.publish_directly(vec![7; length]).unwrap();
         let (_, bytes, token) = nodes[1].expect_consensus().await;
-        assert_eq!((bytes.len(), token.is_direct), (length, is_direct));
+        assert_eq!(
+            (bytes.len(), token.is_from_direct_topic),
+            (length, is_direct)
+        );
         let may_wait = nodes[1].network.is_short_and_direct(&token, &bytes);
         assert_eq!(may_wait, is_direct);
     }
@@ -234,7 +240,7 @@ async fn the_largest_messages_pass() {
     let block = SyncBlock {
         records: Vec::new(),
         encoded_block: Bytes::from(vec![8; MAX_BLOCK_BYTES]),
-        proof: FinalityProof::Certificate(CommitCertificate {
+        finality_proof: FinalityProof::Certificate(CommitCertificate {
             epoch: Epoch(0),
             height: Height(5),
             round: Round(0),

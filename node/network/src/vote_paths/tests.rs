@@ -34,7 +34,7 @@ impl World {
             paths: VotePaths::new(0),
             view: VoteObservations {
                 last_own_vote: Some((place(1), start)),
-                quiet_since: None,
+                all_validators_idle_since: None,
                 quorum_size: quorum,
                 other_validators: (2..=n).map(seen).collect(),
             },
@@ -131,7 +131,7 @@ fn idle_after_a_skipped_height() -> World {
     let mut world = World::new(4, 3);
     world.run(1);
     world.peer(2).votes_missing_since = Some(world.now);
-    world.view.quiet_since = Some(world.now);
+    world.view.all_validators_idle_since = Some(world.now);
     world
 }
 
@@ -139,7 +139,7 @@ fn idle_after_a_skipped_height() -> World {
 fn a_vote_skipped_just_before_the_chain_goes_idle_triggers_no_repair() {
     let mut world = idle_after_a_skipped_height();
     assert_eq!(world.run(60), []);
-    world.view.quiet_since = None;
+    world.view.all_validators_idle_since = None;
     assert_eq!(world.run(1), [], "its next vote may be the last to arrive");
 }
 
@@ -148,7 +148,7 @@ fn votes_that_are_lost_on_an_idle_chain_are_missed_at_the_next_block() {
     use RepairStep::{Announce, Reconnect};
     let mut world = idle_after_a_skipped_height();
     assert_eq!(world.run(5), []);
-    world.view.quiet_since = Some(world.now);
+    world.view.all_validators_idle_since = Some(world.now);
     let steps = world.run(5);
     assert_eq!(steps, [(9, Announce(key(2))), (11, Reconnect(key(2)))]);
 }

@@ -68,7 +68,7 @@ struct MoreOptions {
 /// How to trace.
 #[derive(Default)]
 pub(crate) struct TraceOptions {
-    tracer: GethDebugTracingOptions,
+    tracer_options: GethDebugTracingOptions,
     timeout: Option<Duration>,
     extra_options: MoreOptions,
     /// Whether each trace includes the state changes of its transaction.
@@ -79,7 +79,7 @@ impl TraceOptions {
     /// Returns the default options with the given tracer.
     pub(crate) fn with_tracer(tracer: GethDebugTracingOptions) -> Self {
         Self {
-            tracer,
+            tracer_options: tracer,
             ..Self::default()
         }
     }
@@ -89,7 +89,7 @@ impl TraceOptions {
         let tracer: GethDebugTracingOptions = params.optional_object(index)?.unwrap_or_default();
         let timeout = tracer.timeout.as_deref().map(parse_duration).transpose()?;
         Ok(Self {
-            tracer,
+            tracer_options: tracer,
             timeout,
             extra_options: params.optional_object(index)?.unwrap_or_default(),
             includes_state_diff: false,
@@ -202,8 +202,9 @@ impl BlockPreState {
         let header = (&self.block.block.header, self.block.hash);
         let spec = rpc.chain().spec();
         let state = self.parent_state.state.as_ref();
-        let mut replay = BlockReplay::new(spec, header, state, options.tracer.clone(), limits)
-            .map_err(to_rpc_error)?;
+        let mut replay =
+            BlockReplay::new(spec, header, state, options.tracer_options.clone(), limits)
+                .map_err(to_rpc_error)?;
 
         for (index, tx) in self.block.block.transactions.iter().enumerate() {
             if index < first_index {
@@ -416,7 +417,7 @@ impl TracedCall {
             &self.request,
             &self.overrides,
             rpc.limits().call_gas_cap,
-            self.options.tracer.clone(),
+            self.options.tracer_options.clone(),
             limits,
             diff.as_mut(),
         )

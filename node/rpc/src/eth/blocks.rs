@@ -222,7 +222,7 @@ pub(super) fn receipt_of(rpc: &RpcCall, block: &BlockReader, index: usize) -> An
 
 /// Returns an error if a block's receipts are missing, since an answer without them would be wrong.
 pub(crate) fn check_receipts_held(stored: &StoredBlock) -> Result<(), RpcError> {
-    if stored.receipts_lost {
+    if stored.are_receipts_lost {
         return Err(receipts_lost(stored.block.header.number));
     }
     Ok(())

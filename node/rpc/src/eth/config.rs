@@ -57,7 +57,8 @@ struct EthConfigResponse {
 pub(crate) fn config(rpc: &RpcCall) -> Answer {
     let forks = rpc.chain().forks().unwrap_or_default();
     // The fallback is safe: a node stops before it reaches a fork that it does not know.
-    let current_rules = EthereumFork::of_fork(forks.in_force).unwrap_or(EthereumFork::Osaka);
+    let current_rules =
+        EthereumFork::of_fork(forks.fork_before_next_activation).unwrap_or(EthereumFork::Osaka);
     let is_osaka_upcoming =
         current_rules < EthereumFork::Osaka && rpc.chain().spec().osaka_time.is_some();
     let next = is_osaka_upcoming.then(|| fork_config(rpc, EthereumFork::Osaka));

@@ -123,7 +123,7 @@ pub(crate) fn suggested_tip(rpc: &RpcServerState) -> Result<u128, RpcError> {
 /// Returns the tip that recent blocks suggest.
 fn usual_tip(rpc: &RpcServerState, head: &Head) -> Result<u128, RpcError> {
     let cached = {
-        let cache = rpc.tip_cache.lock();
+        let cache = rpc.suggested_tip_cache.lock();
         cache.tip.filter(|_| cache.head_hash == head.hash)
     };
     if let Some(tip) = cached {
@@ -152,7 +152,7 @@ fn usual_tip(rpc: &RpcServerState, head: &Head) -> Result<u128, RpcError> {
         tips[(tips.len() - 1) * SAMPLE_PERCENTILE / 100].max(MIN_SUGGESTED_TIP)
     };
 
-    let mut cache = rpc.tip_cache.lock();
+    let mut cache = rpc.suggested_tip_cache.lock();
     *cache = SuggestedTipCache {
         head_hash: head.hash,
         tip: Some(tip),

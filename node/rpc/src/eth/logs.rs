@@ -64,7 +64,7 @@ pub(crate) fn answer(rpc: &RpcCall, query: &LogQuery) -> Answer {
     };
 
     // Only a query without addresses and topics has a limited range: the index cannot narrow it.
-    let max_blocks = rpc.limits().max_log_blocks;
+    let max_blocks = rpc.limits().max_unfiltered_log_blocks;
     if to - from >= max_blocks && index_terms(query).is_empty() {
         return Err(RpcError::limit(format!(
             "exceed maximum block range: {max_blocks}; {NARROW} (RPC_MAX_LOG_BLOCKS); with an address or a topic there is \
@@ -132,7 +132,7 @@ struct LogSearch<'a> {
     next_height: u64,
     /// `[` and the logs below `next_height`. A comma follows each log; the last comma reserves the
     /// byte for `]`.
-    json: AnswerBuffer,
+    logs_json: AnswerBuffer,
     /// The number of logs in `json`.
     log_count: usize,
 }
@@ -146,7 +146,7 @@ impl<'a> LogSearch<'a> {
             query,
             first_height: from,
             next_height: from,
-            json,
+            logs_json: json,
             log_count: 0,
         })
     }
@@ -169,7 +169,7 @@ impl<'a> LogSearch<'a> {
                 .blocks_with_logs(&terms, self.next_height..=end);
             for Height(height) in heights.map_err(RpcError::internal)? {
                 self.next_height = height;
-                if self.json.len() > enough_bytes {
+                if self.logs_json.len() > enough_bytes {
                     return Ok(None);
                 }
                 if rpc.call_deadline.remaining() <= RESERVED_WRITE_TIME {
@@ -193,19 +193,23 @@ impl<'a> LogSearch<'a> {
             return Err(receipts_lost(height));
         }
 
-        let bytes_before = self.json.len();
+        let bytes_before = self.logs_json.len();
         let log_count_before = self.log_count;
         let exceeded = block.visit_logs(
             |log| self.query.matches(log),
             |position, log| {
                 // The first block is exempt, since no smaller range exists.
-                if height > self.first_height && self.log_count >= self.rpc.limits().max_logs {
+                if height > self.first_height
+                    && self.log_count >= self.rpc.limits().max_logs_per_answer
+                {
                     return ControlFlow::Break(Ok(LogSearchLimit::LogCount));
                 }
 
                 self.log_count += 1;
-                let written = self.json.push_json(&convert::log(&block, position, log));
-                let Err(error) = written.and_then(|()| self.json.push(b",")) else {
+                let written = self
+                    .logs_json
+                    .push_json(&convert::log(&block, position, log));
+                let Err(error) = written.and_then(|()| self.logs_json.push(b",")) else {
                     return ControlFlow::Continue(());
                 };
                 ControlFlow::Break(match error.kind {
@@ -219,7 +223,7 @@ impl<'a> LogSearch<'a> {
         let exceeded = exceeded.map_err(block_read_error)?.transpose()?;
 
         if exceeded.is_some() {
-            self.json.truncate(bytes_before);
+            self.logs_json.truncate(bytes_before);
             self.log_count = log_count_before;
         }
         Ok(exceeded)
@@ -229,10 +233,10 @@ impl<'a> LogSearch<'a> {
     fn finish(mut self) -> Answer {
         // Remove the trailing comma.
         if self.log_count > 0 {
-            self.json.truncate(self.json.len() - 1);
+            self.logs_json.truncate(self.logs_json.len() - 1);
         }
-        self.json.push(b"]")?;
-        Ok(self.json)
+        self.logs_json.push(b"]")?;
+        Ok(self.logs_json)
     }
 
     /// Returns the error that names a limit. Earlier releases of graph-node narrow their range only
@@ -242,14 +246,14 @@ impl<'a> LogSearch<'a> {
         let mib = limits.max_response_bytes >> 20;
         let busy = "limit exceeded: the node is sending too many large answers";
         // Only the opening `[` precedes the first call of a batch.
-        let is_first_call = self.rpc.batch_bytes_used <= 1;
+        let is_first_call = self.rpc.batch_response_bytes_used <= 1;
         let is_at_first_block = self.next_height == self.first_height;
 
         match limit {
             LogSearchLimit::Time => RpcError::timeout(format!(
                 "query timeout exceeded: {NARROW} (RPC_TIMEOUT); ask for fewer blocks"
             )),
-            LogSearchLimit::LogCount => too_many_logs(limits.max_logs),
+            LogSearchLimit::LogCount => too_many_logs(limits.max_logs_per_answer),
             LogSearchLimit::ResponseSize if is_at_first_block && is_first_call => RpcError::new(
                 ErrorKind::ResponseTooLarge,
                 format!(

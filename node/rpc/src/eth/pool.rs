@@ -142,7 +142,7 @@ struct PoolPage {
 struct WaitingTransaction {
     transaction: Transaction,
     #[serde(flatten)]
-    why: WaitStatus,
+    wait_status: WaitStatus,
 }
 
 #[derive(Serialize)]
@@ -186,7 +186,7 @@ pub(crate) fn page(rpc: &RpcCall, offset: u64, limit: usize) -> Answer {
         .iter()
         .map(|(tx, reason)| WaitingTransaction {
             transaction: convert::pending(tx),
-            why: WaitStatus::from(*reason),
+            wait_status: WaitStatus::from(*reason),
         });
     rpc.json(&PoolPage {
         total: U64::from(found.total_in_pool),

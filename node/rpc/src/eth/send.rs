@@ -56,7 +56,7 @@ pub(crate) struct Submission {
     /// The request's span, so that log lines during admission name the request.
     span: tracing::Span,
     /// When the transaction has waited too long; `None` if it holds a burst permit.
-    deadline: Option<Instant>,
+    admission_deadline: Option<Instant>,
     /// One of [`burst_permits`].
     _burst_permit: Option<OwnedSemaphorePermit>,
 }
@@ -113,7 +113,7 @@ pub(crate) async fn accept_all(
 
             // Once a transaction gets no burst permit, the following ones get none either.
             // Otherwise a later nonce could be admitted after an earlier one has timed out.
-            let permit = Arc::clone(&rpc.burst_permits)
+            let permit = Arc::clone(&rpc.transaction_burst_permits)
                 .try_acquire_owned()
                 .ok()
                 .filter(|_| deadline.is_none());
@@ -125,7 +125,7 @@ pub(crate) async fn accept_all(
                 call,
                 raw_transaction: raw,
                 span,
-                deadline,
+                admission_deadline: deadline,
                 _burst_permit: permit,
             });
         }
@@ -136,7 +136,7 @@ pub(crate) async fn accept_all(
         .iter()
         .all(|submission| submission.raw_transaction.len() <= MAX_GROUPED_TX_BYTES);
     let admitted = if are_all_groupable {
-        rpc.admissions
+        rpc.transaction_admissions
             .run(rpc.caller.client, group)
             .await
             .map_err(RpcError::internal)?
@@ -172,7 +172,7 @@ pub(crate) fn admit(group: Vec<Submission>) -> Vec<Result<B256, RpcError>> {
         // Check for room again, because the txpool may have filled during the wait. A transaction
         // that waited too long is treated as if the txpool were full.
         let has_timed_out = submission
-            .deadline
+            .admission_deadline
             .is_some_and(|deadline| deadline <= Instant::now());
         let room = if has_timed_out {
             call.context.txpool.check_priority(raw)

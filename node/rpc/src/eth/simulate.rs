@@ -57,7 +57,7 @@ pub(crate) struct SimulateRequest {
     blocks: Vec<BlockDescription>,
     traces_transfers: bool,
     validates_calls: bool,
-    has_full_transactions: bool,
+    returns_full_transactions: bool,
     base_block: BlockParam,
 }
 
@@ -94,7 +94,7 @@ impl SimulateRequest {
             blocks,
             traces_transfers: options.trace_transfers.unwrap_or_default(),
             validates_calls: options.validation.unwrap_or_default(),
-            has_full_transactions: options.return_full_transactions.unwrap_or_default(),
+            returns_full_transactions: options.return_full_transactions.unwrap_or_default(),
             base_block: params.optional(1)?.unwrap_or_default(),
         })
     }
@@ -115,7 +115,7 @@ impl SimulateRequest {
             parent_hash: view.header.hash_slow(),
             parent_state: view.state.as_ref(),
             validates_calls: self.validates_calls,
-            logs_transfers: self.traces_transfers,
+            should_log_ether_transfers: self.traces_transfers,
             total_gas_cap: rpc.limits().call_gas_cap,
         };
         let results = simulate(&simulation, blocks, limits).map_err(|error| match error {
@@ -129,7 +129,7 @@ impl SimulateRequest {
             if index > 0 {
                 answer.push(b",")?;
             }
-            answer.push_json(&BlockResult::new(result, self.has_full_transactions))?;
+            answer.push_json(&BlockResult::new(result, self.returns_full_transactions))?;
         }
         answer.push(b"]")?;
         Ok(answer)

@@ -121,7 +121,10 @@ pub(crate) fn operations(rpc: &RpcCall, hash: &B256) -> Answer {
 /// `ots_getTransactionError`: empty unless the transaction reverted with data.
 pub(crate) fn revert_data(rpc: &RpcCall, hash: &B256) -> Answer {
     let (stored, index) = locate(rpc, hash)?;
-    let receipt = stored.receipts.get(index).filter(|_| !stored.receipts_lost);
+    let receipt = stored
+        .receipts
+        .get(index)
+        .filter(|_| !stored.are_receipts_lost);
     if receipt.is_some_and(|receipt| receipt.success) {
         return rpc.json(&Bytes::new());
     }

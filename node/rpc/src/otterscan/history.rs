@@ -89,7 +89,9 @@ impl AddressHistoryQuery {
 
         // The page ends with the whole block of the transaction that fills it.
         let found = find(searched.clone(), self.page_size)?;
-        let last_of_full_page = found.heights_and_indexes.get(self.page_size - 1);
+        let last_of_full_page = found
+            .heights_and_transaction_indexes
+            .get(self.page_size - 1);
         let (page, rest) = match (last_of_full_page, self.order) {
             (None, _) => (searched, 0..0),
             (Some(&(Height(last), _)), TransactionListOrder::NewestFirst) => {
@@ -101,8 +103,8 @@ impl AddressHistoryQuery {
         };
 
         let beyond_page = find(rest.clone(), 1)?;
-        let is_end =
-            beyond_page.heights_and_indexes.is_empty() && index_covers(&beyond_page, &rest);
+        let is_end = beyond_page.heights_and_transaction_indexes.is_empty()
+            && index_covers(&beyond_page, &rest);
         Ok((page, is_end))
     }
 
@@ -122,7 +124,10 @@ impl AddressHistoryQuery {
 
         let mut txs = rpc.answer();
         let mut receipts = rpc.answer();
-        for positions in found.heights_and_indexes.chunk_by(|a, b| a.0 == b.0) {
+        for positions in found
+            .heights_and_transaction_indexes
+            .chunk_by(|a, b| a.0 == b.0)
+        {
             write_block(rpc, positions, &mut txs, &mut receipts)?;
         }
 

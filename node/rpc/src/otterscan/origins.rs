@@ -181,7 +181,7 @@ fn next_sending_block(
             TransactionListOrder::OldestFirst,
             1,
         )?;
-        let Some(&(Height(height), _)) = next.heights_and_indexes.first() else {
+        let Some(&(Height(height), _)) = next.heights_and_transaction_indexes.first() else {
             return Ok(None);
         };
 
@@ -282,7 +282,7 @@ fn deployed_by_index(
         TransactionListOrder::OldestFirst,
         MAX_CREATION_CANDIDATES,
     )?
-    .heights_and_indexes;
+    .heights_and_transaction_indexes;
     first_positions.dedup_by_key(|(height, _)| *height);
 
     for (Height(height), _) in first_positions {

@@ -50,7 +50,7 @@ pub(super) struct Varied {
 impl Varied {
     pub(super) async fn new() -> Self {
         let options = StorageOptions {
-            indexes_by_address: Some(true),
+            should_index_by_address: Some(true),
             ..StorageOptions::default()
         };
         let fixture = Fixture::with(RpcLimits::default(), options);

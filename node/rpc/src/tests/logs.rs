@@ -72,7 +72,7 @@ async fn a_refused_log_query_names_the_exceeded_limit_and_releases_its_memory() 
              ask for fewer addresses or topics",
         ),
         (
-            |limits| limits.max_logs = 3,
+            |limits| limits.max_logs_per_answer = 3,
             1,
             -32005,
             "query returned more than 3 results; block range too large (RPC_MAX_LOGS)",

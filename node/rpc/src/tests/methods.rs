@@ -135,8 +135,8 @@ async fn a_transaction_is_followed_from_the_pool_into_a_block() {
 #[tokio::test]
 async fn logs_are_found_and_bounded() {
     let limits = RpcLimits {
-        max_logs: 4,
-        max_log_blocks: 10,
+        max_logs_per_answer: 4,
+        max_unfiltered_log_blocks: 10,
         ..RpcLimits::default()
     };
     let fixture = Fixture::new(limits);
@@ -279,7 +279,7 @@ async fn logs_are_found_and_bounded() {
 #[tokio::test]
 async fn a_search_of_blocks_that_were_dropped_is_refused() {
     let options = StorageOptions {
-        indexes_by_address: Some(true),
+        should_index_by_address: Some(true),
         block_log_segment_bytes: 16 << 10,
         state_history: StateHistoryRetention::Blocks(128),
         ..StorageOptions::default()
@@ -480,7 +480,9 @@ async fn chain_network_and_sync_status_methods_return_the_expected_values() {
     let certificate: CommitCertificate = serde_json::from_value(certificate).unwrap();
     let head = fixture.context.chain.head();
     let chain = fixture.context.chain.spec().chain;
-    certificate.verify(&chain, &head.validators).unwrap();
+    certificate
+        .verify(&chain, &head.next_block_validators)
+        .unwrap();
     assert_eq!(certificate.block_hash.0, head.hash.0);
     let membership = ok(&rpc, "axolotl_getMembership", json!([])).await;
     assert_eq!(membership["quorum"], 1);
@@ -569,7 +571,7 @@ async fn an_address_has_its_transactions_newest_first() {
     assert_eq!(error.to_json()["data"]["reason"], "no_address_index");
 
     let options = StorageOptions {
-        indexes_by_address: Some(true),
+        should_index_by_address: Some(true),
         ..StorageOptions::default()
     };
     let fixture = Fixture::with(RpcLimits::default(), options);

@@ -15,7 +15,7 @@ const ERROR: [u8; 5] = hex!("deadbeef01");
 
 fn indexing(state_history: StateHistoryRetention) -> (Fixture, Arc<RpcServerState>) {
     let options = StorageOptions {
-        indexes_by_address: Some(true),
+        should_index_by_address: Some(true),
         state_history,
         ..StorageOptions::default()
     };

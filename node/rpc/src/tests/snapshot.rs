@@ -38,10 +38,10 @@ fn ticket(fixture: &Fixture) -> SnapshotReadTicket {
     let ticket = SnapshotReadTicket {
         genesis_hash: fixture.context.chain.spec().chain.genesis_hash,
         readable_node_key: fixture.validator.public(),
-        issued_ms: now.as_millis() as u64,
+        issued_at_unix_ms: now.as_millis() as u64,
         includes_old_blocks: true,
         max_cpu_percent: 100,
-        appointment: None,
+        authority_appointment: None,
         signature: Signature::MISSING,
     };
     signed(ticket, &authority())
@@ -87,14 +87,20 @@ async fn a_snapshot_download_needs_a_fresh_ticket_signed_by_the_registry() {
     for (ticket, code) in [
         (signed(valid.clone(), &stranger), "no_ticket"),
         (changed(&|t| t.max_cpu_percent = 99), "no_ticket"),
-        (changed(&|t| t.issued_ms += 1), "no_ticket"),
+        (changed(&|t| t.issued_at_unix_ms += 1), "no_ticket"),
         (
             resigned(&|t| t.readable_node_key = stranger.public()),
             "no_ticket",
         ),
         (resigned(&|t| t.genesis_hash = Hash([7; 32])), "no_ticket"),
-        (resigned(&|t| t.issued_ms -= 600_000), "stale_ticket"),
-        (resigned(&|t| t.issued_ms += 600_000), "stale_ticket"),
+        (
+            resigned(&|t| t.issued_at_unix_ms -= 600_000),
+            "stale_ticket",
+        ),
+        (
+            resigned(&|t| t.issued_at_unix_ms += 600_000),
+            "stale_ticket",
+        ),
     ] {
         assert_eq!(refusal(&server, Some(&ticket)).await, code, "{ticket:?}");
     }
@@ -105,7 +111,9 @@ async fn a_snapshot_download_needs_a_fresh_ticket_signed_by_the_registry() {
     assert_eq!(contents.older_block_count, 2);
     assert_eq!(refusal(&server, Some(&valid)).await, "stale_ticket");
 
-    let state_only = resigned(&|t| (t.issued_ms, t.includes_old_blocks) = (t.issued_ms + 1, false));
+    let state_only = resigned(&|t| {
+        (t.issued_at_unix_ms, t.includes_old_blocks) = (t.issued_at_unix_ms + 1, false);
+    });
     let file = ask(&server, Some(&state_only)).await.bytes().await.unwrap();
     let state = verify_snapshot(chain.spec(), &mut &file[..]).unwrap();
     assert_eq!(
@@ -138,7 +146,7 @@ async fn block_streams_are_limited_apart_from_snapshots_and_free_their_slots_on_
     let server = Server::of(fixture);
     let mut last = early.clone();
     let mut next = || {
-        last.issued_ms += 1;
+        last.issued_at_unix_ms += 1;
         signed(last.clone(), &authority())
     };
     assert_eq!(ask_at(&server, PATH, None).await.status(), 403);

@@ -278,7 +278,7 @@ async fn a_client_that_falls_behind_is_closed_with_the_reason() {
 async fn connections_close_cleanly_and_unlisted_origins_are_refused() {
     let limits = RpcLimits {
         max_websockets: 1,
-        ping_interval: Duration::from_millis(200),
+        websocket_ping_interval: Duration::from_millis(200),
         ..RpcLimits::default()
     };
     let server = Server::start(limits);

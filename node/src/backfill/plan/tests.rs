@@ -110,7 +110,7 @@ impl Run {
 
 fn block(bytes: usize) -> UnverifiedBlock {
     UnverifiedBlock {
-        block: vec![0; bytes].into(),
+        encoded_block: vec![0; bytes].into(),
         proof: FinalityProof::from(CommitCertificate {
             epoch: Epoch(0),
             height: Height(1),

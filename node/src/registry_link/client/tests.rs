@@ -130,7 +130,7 @@ async fn register(
         message: "waiting for 1 more node".to_owned(),
         authority_key: authority().public(),
         heartbeat_interval_ms: 1,
-        epoch: Epoch(3),
+        registry_epoch: Epoch(3),
     })
     .into_response()
 }
@@ -159,9 +159,9 @@ async fn heartbeat(
         highest_certificate: None,
         node_id: beat.node_id,
         counted_as_heartbeat: true,
-        state: NodeState::Healthy,
-        last_seen: String::new(),
-        epoch: Epoch(3),
+        node_state: NodeState::Healthy,
+        last_heartbeat_at: String::new(),
+        registry_epoch: Epoch(3),
         role: Role::Validator,
         heartbeat_interval_ms: 0,
     })
@@ -247,19 +247,19 @@ fn context() -> DirectiveContext {
             axolotl_common::LastObeyedAuthority::default(),
         )
         .unwrap(),
-        last_accepted_number: 5,
+        last_accepted_directive_number: 5,
     }
 }
 
 fn request() -> RegisterRequest {
     RegisterRequest {
-        node_id: None,
-        epoch: None,
+        requested_node_id: None,
+        next_block_epoch: None,
         wants_first_genesis_seat: false,
         role: Role::Validator,
         volume_id: VolumeId([1; 16]),
-        incarnation: 1,
-        process_id: ProcessId([1; 16]),
+        node_start_count: 1,
+        random_run_id: ProcessId([1; 16]),
         genesis_hash: None,
         p2p_addresses: vec!["/ip4/127.0.0.1/tcp/1".to_owned()],
         http_url: "http://127.0.0.1:1".to_owned(),
@@ -301,15 +301,15 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
         make_register_request: request,
         make_heartbeat: |seq| Heartbeat {
             node_id: NodeId::numbered(1),
-            incarnation: 1,
+            node_start_count: 1,
             sequence_number: seq,
             height: Height(1),
-            oldest_block: Height(1),
+            oldest_held_block: Height(1),
             epoch: Epoch(0),
             epoch_record_hash: None,
-            leader: None,
+            head_block_builder: None,
             tx_pool_size: 0,
-            tx_pool_queued: 0,
+            nonce_gapped_tx_count: 0,
             base_fee: None,
             head_certificate: None,
             head_timestamp: None,
@@ -328,21 +328,21 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
             block_retention: None,
             peer_count: 0,
             reachable_peers: vec![],
-            syncing: false,
+            is_syncing: false,
             catch_up_progress: None,
-            resources: None,
+            resource_usage: None,
             last_commit_age_ms: None,
             commit_stats: None,
-            voting: false,
-            unfit_reason: None,
+            is_voting: false,
+            unfit_to_vote_reason: None,
             sealed_epoch: None,
             received_votes: Vec::new(),
             block_proposal_faults: Vec::new(),
             equivocation_evidence: Vec::new(),
         },
-        updates,
+        presence_update_sender: updates,
         heartbeat_interval: Some(Duration::from_millis(20)),
-        label,
+        node_label: label,
         heartbeat_trigger: Arc::default(),
         is_admitted: admitted,
     };
@@ -382,15 +382,15 @@ async fn a_trigger_sends_a_heartbeat_ahead_of_schedule() {
         make_register_request: request,
         make_heartbeat: |seq| Heartbeat {
             node_id: NodeId::numbered(1),
-            incarnation: 1,
+            node_start_count: 1,
             sequence_number: seq,
             height: Height(1),
-            oldest_block: Height(1),
+            oldest_held_block: Height(1),
             epoch: Epoch(3),
             epoch_record_hash: None,
-            leader: None,
+            head_block_builder: None,
             tx_pool_size: 0,
-            tx_pool_queued: 0,
+            nonce_gapped_tx_count: 0,
             base_fee: None,
             head_certificate: None,
             head_timestamp: None,
@@ -409,21 +409,21 @@ async fn a_trigger_sends_a_heartbeat_ahead_of_schedule() {
             block_retention: None,
             peer_count: 0,
             reachable_peers: vec![],
-            syncing: false,
+            is_syncing: false,
             catch_up_progress: None,
-            resources: None,
+            resource_usage: None,
             last_commit_age_ms: None,
             commit_stats: None,
-            voting: true,
-            unfit_reason: None,
+            is_voting: true,
+            unfit_to_vote_reason: None,
             sealed_epoch: None,
             received_votes: Vec::new(),
             block_proposal_faults: Vec::new(),
             equivocation_evidence: Vec::new(),
         },
-        updates,
+        presence_update_sender: updates,
         heartbeat_interval: Some(Duration::from_secs(3_600)),
-        label: watch::Sender::new(NodeId::numbered(1)),
+        node_label: watch::Sender::new(NodeId::numbered(1)),
         heartbeat_trigger: Arc::clone(&prompt),
         is_admitted: watch::Sender::new(false),
     };
@@ -565,14 +565,14 @@ fn proofs() -> FrontierProofs {
         signatures: Vec::new(),
     };
     FrontierProofs {
-        certificates: vec![certificate],
+        highest_certificates: vec![certificate],
         epoch_ending_records: Vec::new(),
     }
 }
 
 fn request_in_epoch_3() -> RegisterRequest {
     RegisterRequest {
-        epoch: Some(Epoch(3)),
+        next_block_epoch: Some(Epoch(3)),
         ..request()
     }
 }
@@ -654,9 +654,9 @@ async fn a_running_node_refused_by_the_registry_still_gets_proofs_of_chain_progr
                 authority: None,
                 make_register_request: request_in_epoch_3,
                 make_heartbeat: heartbeat,
-                updates,
+                presence_update_sender: updates,
                 heartbeat_interval: None,
-                label: watch::Sender::new(NodeId::numbered(1)),
+                node_label: watch::Sender::new(NodeId::numbered(1)),
                 heartbeat_trigger: Arc::default(),
                 is_admitted: watch::Sender::new(false),
             };

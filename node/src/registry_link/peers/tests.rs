@@ -56,7 +56,7 @@ impl Directory {
                 axolotl_common::LastObeyedAuthority::default(),
             )
             .unwrap(),
-            last_accepted_number: 0,
+            last_accepted_directive_number: 0,
         }
     }
 

@@ -26,8 +26,10 @@ const MAX_RANGES: usize = 64;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Stored {
-    unverified_below: Height,
-    without_receipts: BlockRanges,
+    #[serde(rename = "unverified_below")]
+    certificates_unverified_below: Height,
+    #[serde(rename = "without_receipts")]
+    blocks_without_receipts: BlockRanges,
 }
 
 impl Stored {
@@ -41,7 +43,7 @@ impl Stored {
         Ok(serde_json::from_slice(&bytes).unwrap_or_else(|error| {
             tracing::warn!(path = %path.display(), %error, "ignoring damaged marks of the block log");
             Self {
-                unverified_below: top,
+                certificates_unverified_below: top,
                 ..Self::default()
             }
         }))
@@ -66,10 +68,14 @@ impl MissingDataMarks {
         let first = Stored::read(&paths[0], top)?;
         let copy = Stored::read(&paths[1], top)?;
 
-        let without_receipts = first.without_receipts.union(&copy.without_receipts);
+        let without_receipts = first
+            .blocks_without_receipts
+            .union(&copy.blocks_without_receipts);
         let merged = Stored {
-            unverified_below: first.unverified_below.max(copy.unverified_below),
-            without_receipts: without_receipts.coarsened(MAX_RANGES),
+            certificates_unverified_below: first
+                .certificates_unverified_below
+                .max(copy.certificates_unverified_below),
+            blocks_without_receipts: without_receipts.coarsened(MAX_RANGES),
         };
         let marks = Self {
             copy_paths: paths,
@@ -86,12 +92,12 @@ impl MissingDataMarks {
 
     /// Returns the height below which a certificate must be verified before it is used.
     pub fn unverified_below(&self) -> Height {
-        self.stored.lock().unverified_below
+        self.stored.lock().certificates_unverified_below
     }
 
     /// Returns a superset of the blocks that are known to lack their receipts.
     pub fn without_receipts(&self) -> BlockRanges {
-        self.stored.lock().without_receipts.clone()
+        self.stored.lock().blocks_without_receipts.clone()
     }
 
     /// Notes that unverified certificates are about to be written below a height.
@@ -99,7 +105,9 @@ impl MissingDataMarks {
     /// # Errors
     /// When the file cannot be written.
     pub fn note_unverified(&self, below: Height) -> Result<(), FileError> {
-        self.change(|stored| stored.unverified_below = stored.unverified_below.max(below))
+        self.change(|stored| {
+            stored.certificates_unverified_below = stored.certificates_unverified_below.max(below);
+        })
     }
 
     /// Notes that the certificates from `first` up to `below` are verified. Has no effect if
@@ -109,8 +117,8 @@ impl MissingDataMarks {
     /// When the file cannot be written.
     pub fn note_verified(&self, first: Height, below: Height) -> Result<(), FileError> {
         self.change(|stored| {
-            if (first..=below).contains(&stored.unverified_below) {
-                stored.unverified_below = first;
+            if (first..=below).contains(&stored.certificates_unverified_below) {
+                stored.certificates_unverified_below = first;
             }
         })
     }
@@ -121,7 +129,10 @@ impl MissingDataMarks {
     /// When the file cannot be written.
     pub fn note_without_receipts(&self, blocks: &BlockRanges) -> Result<(), FileError> {
         self.change(|stored| {
-            stored.without_receipts = stored.without_receipts.union(blocks).coarsened(MAX_RANGES);
+            stored.blocks_without_receipts = stored
+                .blocks_without_receipts
+                .union(blocks)
+                .coarsened(MAX_RANGES);
         })
     }
 
@@ -131,8 +142,8 @@ impl MissingDataMarks {
     /// When the file cannot be written.
     pub fn note_with_receipts(&self, blocks: &BlockRanges) -> Result<(), FileError> {
         self.change(|stored| {
-            let remaining = stored.without_receipts.without(blocks);
-            stored.without_receipts = remaining.coarsened(MAX_RANGES);
+            let remaining = stored.blocks_without_receipts.without(blocks);
+            stored.blocks_without_receipts = remaining.coarsened(MAX_RANGES);
         })
     }
 

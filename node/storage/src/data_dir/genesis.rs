@@ -48,17 +48,20 @@ struct StoredHead {
     document: Value,
     hash: Hash,
     state_root: Hash,
-    funds: Funds,
+    #[serde(rename = "funds")]
+    balance_totals: Funds,
     /// The hashed text up to the end of the accounts. Earlier releases did not store it.
-    #[serde(default)]
-    accounts: Option<HashedPrefix>,
+    #[serde(rename = "accounts", default)]
+    hashed_text_prefix: Option<HashedPrefix>,
     /// The stamp that the directory's own document had when it was read.
-    own: Stamp,
+    #[serde(rename = "own")]
+    own_file_stamp: Stamp,
     /// The stamp of the file that the document was copied from, or was found to equal.
-    given: Option<Stamp>,
+    #[serde(rename = "given")]
+    source_file_stamp: Option<Stamp>,
     /// Earlier releases did not store this field.
-    #[serde(default)]
-    integrity: Integrity,
+    #[serde(rename = "integrity", default)]
+    document_integrity_verdict: Integrity,
 }
 
 /// What is known about the bytes of the document in the directory.
@@ -77,7 +80,7 @@ struct CachedGenesisHead {
     head: GenesisHead,
     /// The stamp of the file that the document was taken from.
     source_file_stamp: Option<Stamp>,
-    integrity: Integrity,
+    document_integrity_verdict: Integrity,
 }
 
 /// Returns the CRC-32C of a file.
@@ -177,7 +180,7 @@ impl DataDir {
         let current_stamp = Stamp::of(&path)?;
         if let Some(cached) = self.cached_head()
             && cached.head.file_stamp == current_stamp
-            && cached.integrity != Integrity::Damaged
+            && cached.document_integrity_verdict != Integrity::Damaged
         {
             self.check_stored_hash(path, cached.head.document.hash())?;
             return Ok(Some(cached.head));
@@ -197,7 +200,7 @@ impl DataDir {
         let Some(cached) = self.cached_head().filter(|_| path.exists()) else {
             return Ok(());
         };
-        if cached.integrity == Integrity::Intact(checksum(&path)?) {
+        if cached.document_integrity_verdict == Integrity::Intact(checksum(&path)?) {
             return Ok(());
         }
 
@@ -337,7 +340,9 @@ impl DataDir {
             // The directory has the document already. Keep its recorded integrity: this copy was
             // not verified, so a new checksum could hide damage.
             Some(own_head) => {
-                let integrity = self.cached_head().map(|cached| cached.integrity);
+                let integrity = self
+                    .cached_head()
+                    .map(|cached| cached.document_integrity_verdict);
                 (own_head, integrity.unwrap_or_default())
             }
             None => {
@@ -379,14 +384,14 @@ impl DataDir {
         let head = GenesisHead {
             document: GenesisDocument::without_alloc(stored.document, stored.hash).ok()?,
             state_root: B256::from(stored.state_root.0),
-            balance_totals: stored.funds,
-            hashed_text_prefix: stored.accounts,
-            file_stamp: stored.own,
+            balance_totals: stored.balance_totals,
+            hashed_text_prefix: stored.hashed_text_prefix,
+            file_stamp: stored.own_file_stamp,
         };
         Some(CachedGenesisHead {
             head,
-            source_file_stamp: stored.given,
-            integrity: stored.integrity,
+            source_file_stamp: stored.source_file_stamp,
+            document_integrity_verdict: stored.document_integrity_verdict,
         })
     }
 
@@ -400,11 +405,11 @@ impl DataDir {
             document: head.document.value().clone(),
             hash: head.document.hash(),
             state_root: Hash(head.state_root.0),
-            funds: head.balance_totals,
-            accounts: head.hashed_text_prefix.clone(),
-            own: head.file_stamp,
-            given: source_stamp,
-            integrity,
+            balance_totals: head.balance_totals,
+            hashed_text_prefix: head.hashed_text_prefix.clone(),
+            own_file_stamp: head.file_stamp,
+            source_file_stamp: source_stamp,
+            document_integrity_verdict: integrity,
         };
         let bytes = serde_json::to_vec(&stored).expect("its fields have text for names");
         self.write_record(HEAD_RECORD, &bytes)

@@ -75,7 +75,7 @@ fn may_be_legacy(path: &Path) -> bool {
         json::from_slice::<Value>(field.get().as_bytes()).ok()
     };
 
-    Stamp::of(path).is_ok_and(|stamp| stamp.bytes <= MAX_GENESIS_BYTES)
+    Stamp::of(path).is_ok_and(|stamp| stamp.file_size_bytes <= MAX_GENESIS_BYTES)
         && read_axolotl_field().is_some_and(|axolotl| is_legacy(&axolotl))
 }
 
@@ -128,8 +128,8 @@ impl LegacyGenesis {
         let accounts = &self.state.accounts;
         let balances = || accounts.values().flatten().map(|account| account.balance);
         let funds = Funds {
-            accounts: balances().filter(|wei| !wei.is_zero()).count(),
-            wei: balances().sum(),
+            funded_account_count: balances().filter(|wei| !wei.is_zero()).count(),
+            total_balance_wei: balances().sum(),
             has_dev_accounts: DEV_ACCOUNTS.into_iter().any(|name| {
                 read_address(name)
                     .is_ok_and(|address| accounts.contains_key(&account_key(&address)))

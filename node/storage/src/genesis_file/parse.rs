@@ -67,7 +67,7 @@ pub(super) fn parse_with(
         preimages,
         balance_totals: Funds::default(),
         block_hash_history_account: history_account(),
-        has_history_account: false,
+        has_block_hash_history_account: false,
         permissions_account_key: account_key(&PERMISSIONS_ADDRESS),
         has_permissions_contract: false,
         standard_contracts: Vec::new(),
@@ -96,7 +96,7 @@ pub(super) fn parse_with(
         return Err(GenesisFileFault::field(field, FieldFault::NoAdministrator));
     }
 
-    if !state.has_history_account {
+    if !state.has_block_hash_history_account {
         accounts::add(&mut state.state_entries, &state.block_hash_history_account)?;
         if let Some(preimages) = &mut state.preimages {
             preimages.add(&state.block_hash_history_account.address, None)?;
@@ -148,7 +148,7 @@ struct GenesisParseState {
     balance_totals: Funds,
     /// The account of the block hash history contract, which is added if the document lacks it.
     block_hash_history_account: AllocAccount,
-    has_history_account: bool,
+    has_block_hash_history_account: bool,
     /// Key of the contract that holds the permissions.
     permissions_account_key: B256,
     has_permissions_contract: bool,
@@ -181,13 +181,16 @@ impl GenesisParseState {
             address, account, ..
         } = &parsed;
 
-        let sum = self.balance_totals.wei.checked_add(account.balance);
-        self.balance_totals.wei =
+        let sum = self
+            .balance_totals
+            .total_balance_wei
+            .checked_add(account.balance);
+        self.balance_totals.total_balance_wei =
             sum.ok_or_else(|| field_error::<E>(format!("alloc.{name}"), FieldFault::Supply))?;
-        self.balance_totals.accounts += usize::from(!account.balance.is_zero());
+        self.balance_totals.funded_account_count += usize::from(!account.balance.is_zero());
         self.balance_totals.has_dev_accounts |= self.dev_accounts.contains(address);
 
-        self.has_history_account |= *address == self.block_hash_history_account.address;
+        self.has_block_hash_history_account |= *address == self.block_hash_history_account.address;
         self.has_permissions_contract |= *address == PERMISSIONS_ADDRESS;
         let standard_contract = standard_contracts::ALL
             .into_iter()

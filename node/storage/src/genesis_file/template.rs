@@ -84,9 +84,9 @@ pub(super) fn read(
         .map_err(|error| GenesisFileFault::Template(Box::new(error)))?;
 
     let staged = StagedAccounts {
-        text: alloc.hashed_text_prefix,
+        hash_state_through_accounts: alloc.hashed_text_prefix,
         state_root: Hash(alloc.state_root.0),
-        funds: parsed.balance_totals,
+        balance_totals: parsed.balance_totals,
     };
     Ok((file, staged))
 }

@@ -162,8 +162,11 @@ fn many_accounts_reach_the_store_in_batches() {
     assert_eq!(stored_root(&base).unwrap(), root);
     assert_eq!(stored_root(&expected).unwrap(), root);
     let head = read_genesis(&path, directory.path()).unwrap();
-    assert_eq!(head.balance_totals.accounts, 19_999);
-    assert_eq!(head.balance_totals.wei, U256::from(19_999u64 * 10_000));
+    assert_eq!(head.balance_totals.funded_account_count, 19_999);
+    assert_eq!(
+        head.balance_totals.total_balance_wei,
+        U256::from(19_999u64 * 10_000)
+    );
     assert!(!head.balance_totals.has_dev_accounts);
 }
 
@@ -353,7 +356,7 @@ fn a_genesis_of_the_first_release_opens_but_starts_no_new_chain() {
         let canonical = serde_json::from_str::<Value>(&text).unwrap().to_string();
         assert_eq!(head.document.hash(), Hash::sha256(canonical.as_bytes()));
         assert_eq!(
-            (head.state_root, head.balance_totals.wei),
+            (head.state_root, head.balance_totals.total_balance_wei),
             (root, U256::from(7))
         );
         let store =

@@ -73,7 +73,7 @@ pub struct ReverseDiff {
 /// The keys of the accounts and slots that one block changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ChangedKeys {
-    timestamp: u64,
+    block_timestamp_secs: u64,
     /// Keys of accounts.
     pub accounts: Vec<B256>,
     /// For each slot, its account's key and its own.
@@ -84,7 +84,7 @@ impl ChangedKeys {
     /// Returns the keys in a reverse diff.
     pub fn of(reverse: &ReverseDiff) -> Self {
         Self {
-            timestamp: reverse.timestamp_secs,
+            block_timestamp_secs: reverse.timestamp_secs,
             accounts: reverse
                 .overwritten_values
                 .accounts
@@ -114,7 +114,7 @@ impl ChangedKeys {
     /// the account keys, and then each slot's key preceded by its account's key.
     fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(12 + 32 * self.accounts.len() + 64 * self.slots.len());
-        out.extend_from_slice(&self.timestamp.to_be_bytes());
+        out.extend_from_slice(&self.block_timestamp_secs.to_be_bytes());
         out.extend_from_slice(&(self.accounts.len() as u32).to_be_bytes());
         for account in &self.accounts {
             out.extend_from_slice(account.as_slice());
@@ -132,7 +132,7 @@ impl ChangedKeys {
         let (accounts, slots) = rest.split_at_checked(accounts_bytes)?;
         let slots = slots.chunks_exact(64);
         slots.remainder().is_empty().then(|| Self {
-            timestamp: u64::from_be_bytes(*timestamp),
+            block_timestamp_secs: u64::from_be_bytes(*timestamp),
             accounts: accounts.chunks_exact(32).map(B256::from_slice).collect(),
             slots: slots
                 .map(|key| (B256::from_slice(&key[..32]), B256::from_slice(&key[32..])))
@@ -204,7 +204,7 @@ pub(super) fn update(
             break;
         };
         let changed = changed.ok_or_else(|| redb::Error::Corrupted(unreadable(height).0))?;
-        if !keep.has_expired((height, changed.timestamp), newest) {
+        if !keep.has_expired((height, changed.block_timestamp_secs), newest) {
             break;
         }
 

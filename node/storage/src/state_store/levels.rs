@@ -66,7 +66,7 @@ pub(super) struct LevelWriter<'a> {
     pub(super) transaction: &'a WriteTransaction,
     state_level_capacities: Capacities,
     /// Called after every few milliseconds of work.
-    pause_hook: &'a mut dyn FnMut(),
+    between_work_slices_hook: &'a mut dyn FnMut(),
     /// Whether one of the state's maps that were written has entries outside its last level.
     pub(super) has_upper_state_levels: bool,
 }
@@ -76,7 +76,7 @@ impl<'a> LevelWriter<'a> {
         Self {
             transaction: write,
             state_level_capacities: STATE_CAPACITIES,
-            pause_hook: pause,
+            between_work_slices_hook: pause,
             has_upper_state_levels: false,
         }
     }
@@ -164,7 +164,7 @@ impl<'a> LevelWriter<'a> {
     ) -> Result<(), redb::Error> {
         for entries in sorted_unique(run.entries()).chunks(MERGE_CHUNK_ENTRIES) {
             merge(table, entries, is_dropped)?;
-            (self.pause_hook)();
+            (self.between_work_slices_hook)();
         }
         Ok(())
     }

@@ -27,7 +27,7 @@ pub(crate) fn checkpoint(height: u64) -> Checkpoint {
         validator_sets: Default::default(),
         newest_epoch_starts_at_next_block: false,
         record_due_in_next_block: None,
-        authority_generation: 0,
+        highest_authority_generation: 0,
     }
 }
 

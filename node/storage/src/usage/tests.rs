@@ -31,13 +31,16 @@ fn disk_usage_by_component_sums_to_the_total_and_measuring_leaves_the_store_unch
     let before = stored();
     let usage = DiskUsage::of(dir.path()).unwrap();
     assert_eq!(stored(), before);
-    assert_eq!(usage.transactions, 1_000);
-    let sum: u64 = usage.parts.iter().map(|part| part.bytes).sum();
-    assert_eq!(sum, usage.bytes, "{usage:?}");
+    assert_eq!(usage.indexed_transaction_count, 1_000);
+    let sum: u64 = usage.parts.iter().map(|part| part.disk_bytes).sum();
+    assert_eq!(sum, usage.total_bytes, "{usage:?}");
     let part = |name: &str| usage.parts.iter().find(|part| part.name == name).unwrap();
-    assert_eq!(part("state/accounts").entries, Some(300));
+    assert_eq!(part("state/accounts").table_entry_count, Some(300));
     let index = part("state/transactions_0");
-    assert_eq!((index.stored_bytes, index.bytes % 4_096), (Some(44_000), 0));
+    assert_eq!(
+        (index.key_value_bytes, index.disk_bytes % 4_096),
+        (Some(44_000), 0)
+    );
 }
 
 /// redb shortens the file after it has written the header, and a node may exit in between.
@@ -49,7 +52,10 @@ fn a_file_that_is_longer_than_its_header_says_is_measured() {
     let file = fs::File::options().write(true).open(path).unwrap();
     let longer = file.metadata().unwrap().len() + (1 << 20);
     file.set_len(longer).unwrap();
-    assert_eq!(DiskUsage::of(dir.path()).unwrap().transactions, 1_000);
+    assert_eq!(
+        DiskUsage::of(dir.path()).unwrap().indexed_transaction_count,
+        1_000
+    );
     assert_eq!(file.metadata().unwrap().len(), longer);
 }
 

@@ -84,7 +84,7 @@ fn a_transaction_dropped_as_too_slow_is_refused_when_resent_but_can_be_replaced(
     let counted = pool.counters();
     assert_eq!(
         (
-            counted.marked_heavy.get(),
+            counted.first_time_interrupted_txs.get(),
             counted.dropped_over_block_limits.get()
         ),
         (1, 1)
@@ -102,7 +102,10 @@ fn a_transaction_dropped_as_too_slow_is_refused_when_resent_but_can_be_replaced(
     // Another transaction with its nonce is as welcome as any.
     let instead = tx(0, 1, 8 * GWEI, GWEI);
     let added = add(&pool, &instead).unwrap();
-    assert_eq!(hashes(&added.promoted), [instead.hash(), own[2].hash()]);
+    assert_eq!(
+        hashes(&added.promoted_to_executable),
+        [instead.hash(), own[2].hash()]
+    );
 }
 
 #[test]

@@ -196,9 +196,9 @@ struct JournalState {
     write_deadline: Option<Instant>,
     /// The number of entries pushed and rewrites requested so far. [`Journal::flush`] waits for
     /// both.
-    pushed_count: u64,
-    /// How many of the pushes counted in `pushed_count` have reached the file, in order.
-    written_count: u64,
+    requested_write_count: u64,
+    /// How many of the pushes counted in `requested_write_count` have reached the file, in order.
+    completed_write_count: u64,
     /// Whether the file must be rewritten: it lacks a transaction of the pool, or holds too many
     /// that the pool does not.
     needs_rewrite: bool,
@@ -206,7 +206,7 @@ struct JournalState {
     /// When the next attempt after a failure is due.
     retry_at: Option<Instant>,
     /// Recovered transactions that are not in the pool yet: a rewrite keeps them.
-    awaiting_admission: Vec<Tx>,
+    recovered_txs_awaiting_admission: Vec<Tx>,
     is_closing: bool,
 }
 
@@ -254,11 +254,14 @@ impl JournalState {
         Some(planned.filter(|_| !self.is_closing).unwrap_or(now))
     }
 
-    /// Takes the pending entries. Also returns the value that `written_count` has once they are
+    /// Takes the pending entries. Also returns the value that `completed_write_count` has once they are
     /// written.
     fn take_pending(&mut self) -> (Vec<JournalEntry>, u64) {
         self.pending_bytes = 0;
-        (std::mem::take(&mut self.pending_entries), self.pushed_count)
+        (
+            std::mem::take(&mut self.pending_entries),
+            self.requested_write_count,
+        )
     }
 
     /// Schedules the write of the pending entries for `at` at the latest. Returns whether the
@@ -301,12 +304,12 @@ impl Journal {
                 pending_entries: Vec::new(),
                 pending_bytes: 0,
                 write_deadline: None,
-                pushed_count: 1,
-                written_count: 0,
+                requested_write_count: 1,
+                completed_write_count: 0,
                 needs_rewrite: true,
                 failure: None,
                 retry_at: None,
-                awaiting_admission: recovered.transactions.clone(),
+                recovered_txs_awaiting_admission: recovered.transactions.clone(),
                 is_closing: false,
             }),
             wake_writer: Condvar::new(),
@@ -351,7 +354,7 @@ impl Journal {
     fn push(&self, entry: JournalEntry, delay: Duration) {
         let shared = &self.handle.shared;
         let mut state = shared.state.lock();
-        state.pushed_count += 1;
+        state.requested_write_count += 1;
         state.pending_bytes += entry.record_bytes();
         if state.pending_bytes > shared.max_pending_bytes {
             // Too much is pending. Rewrite the file from the pool, which holds the same entries.
@@ -401,7 +404,7 @@ impl Journal {
     pub(super) fn flush(&self) -> Result<(), JournalFailure> {
         let shared = &self.handle.shared;
         let timeout = self.handle.flush_timeout;
-        let target_count = shared.state.lock().pushed_count;
+        let target_count = shared.state.lock().requested_write_count;
 
         // Write on this thread if possible: waking the journal's thread and being woken by it
         // takes longer than the write itself.
@@ -412,19 +415,19 @@ impl Journal {
         // Have the journal's thread write any remaining entries at once.
         let mut state = shared.state.lock();
         let has_unwritten_entries =
-            state.written_count < target_count && !state.pending_entries.is_empty();
+            state.completed_write_count < target_count && !state.pending_entries.is_empty();
         if has_unwritten_entries && state.write_by(Instant::now()) {
             shared.wake_writer.notify_one();
         }
 
         let must_wait = |state: &mut JournalState| {
-            state.written_count < target_count && state.failure.is_none()
+            state.completed_write_count < target_count && state.failure.is_none()
         };
         shared
             .write_finished
             .wait_while_for(&mut state, must_wait, timeout);
 
-        if state.written_count >= target_count {
+        if state.completed_write_count >= target_count {
             return Ok(());
         }
         match &state.failure {
@@ -437,11 +440,11 @@ impl Journal {
     pub(super) fn set_waiting(&self, remaining: Vec<Tx>) {
         let shared = &self.handle.shared;
         let mut state = shared.state.lock();
-        state.awaiting_admission = remaining;
-        if state.awaiting_admission.is_empty() {
+        state.recovered_txs_awaiting_admission = remaining;
+        if state.recovered_txs_awaiting_admission.is_empty() {
             // Rewrite the file, so that recovered transactions which the pool refused do not return
             // at the next start.
-            state.pushed_count += 1;
+            state.requested_write_count += 1;
             state.needs_rewrite = true;
             state.drop_pending();
         }

@@ -76,7 +76,7 @@ impl JournalWriter {
 
         state.needs_rewrite = false;
         state.drop_pending();
-        let written_count = state.pushed_count;
+        let written_count = state.requested_write_count;
         drop(state);
 
         let outcome = self.rewrite();
@@ -140,7 +140,7 @@ impl JournalWriter {
             .shared
             .state
             .lock()
-            .awaiting_admission
+            .recovered_txs_awaiting_admission
             .iter()
             .map(estimated_memory)
             .sum();
@@ -179,7 +179,12 @@ impl JournalWriter {
             .open(temporary)
             .map_err(JournalFailure::file("create it"))?;
 
-        let waiting = self.shared.state.lock().awaiting_admission.clone();
+        let waiting = self
+            .shared
+            .state
+            .lock()
+            .recovered_txs_awaiting_admission
+            .clone();
         let (pooled, interrupted) = {
             let pool = self.pool.lock();
             (pool.by_arrival(), pool.interrupted())
@@ -219,7 +224,7 @@ impl JournalWriter {
 
     fn on_success(&self, written_count: u64) {
         let mut state = self.shared.state.lock();
-        state.written_count = written_count;
+        state.completed_write_count = written_count;
         state.retry_at = None;
         if state.failure.take().is_some() {
             tracing::info!(path = %self.path.display(), "the transaction journal is writable again");

@@ -50,7 +50,7 @@ impl Pool {
         // In the index of tails, executable transactions sort after all queued ones.
         let lowest_executable_key = SenderEvictionKey {
             rank: EvictionRank::Executable,
-            price: i128::MIN,
+            effective_tip: i128::MIN,
             arrival_number: Reverse(u64::MAX),
             sender: Address::ZERO,
         };
@@ -60,17 +60,17 @@ impl Pool {
 
         PoolOccupancy {
             client_tx_capacity: places,
-            fair_share_threshold: (places / 2)
+            fair_share_from_tx_count: (places / 2)
                 .max(BURST_TRANSACTIONS)
                 .min(self.client_tx_capacity / 2),
             executable_count: self.executable_count,
             queued_count: self.len() - self.executable_count,
             sender_count: self.senders.len(),
-            cheapest_price: self
+            lowest_evictable_tip: self
                 .senders_by_eviction_order
                 .range(lowest_executable_key..)
                 .next()
-                .map(|tail| tail.price),
+                .map(|tail| tail.effective_tip),
             base_fee: self.index_base_fee,
         }
     }
@@ -113,7 +113,7 @@ impl Pool {
     /// senders that are no longer heavy.
     pub(super) fn free_places(&mut self) {
         self.client_reserve
-            .retain(|hash| self.by_hash.contains_key(hash));
+            .retain(|hash| self.sender_and_nonce_by_hash.contains_key(hash));
         let next_nonce = |sender: &Address| Some(self.senders.get(sender)?.account.nonce);
         self.heavy_senders.retain(next_nonce);
     }
@@ -142,7 +142,7 @@ impl Pool {
                 .first()
                 .copied()
                 .filter(|tail| {
-                    tail.sender != new.sender() && (tail.rank, tail.price) < new_priority
+                    tail.sender != new.sender() && (tail.rank, tail.effective_tip) < new_priority
                 });
             let last_resort = is_executable.then_some(new.sender());
             let victim_sender = lower_tail.map(|tail| tail.sender).or(last_resort);

@@ -198,7 +198,7 @@ proptest! {
     fn the_pool_matches_a_reference_model_under_random_operations(steps in proptest::collection::vec(step(), 1..120)) {
         let limits = TxPoolLimits {
             max_transactions: 12,
-            max_bytes: 22_000, max_growth_bytes: 0,
+            max_bytes: 22_000, max_gas_scaled_extra_bytes: 0,
             max_per_sender: 5,
             max_nonce_gap: 5,
         };

@@ -44,7 +44,7 @@ pub(crate) const AT: Now = Duration::from_secs(100);
 pub(crate) fn output() -> EffectCollector {
     EffectCollector::new(
         ClockReadings {
-            now: Now::ZERO,
+            monotonic_now: Now::ZERO,
             wall_ms: 0,
         },
         1,
@@ -54,7 +54,7 @@ pub(crate) fn output() -> EffectCollector {
 /// Puts a running instance on record.
 pub(crate) fn manage(state: &mut Cluster, number: u64) -> NodeId {
     let node = NodeId::numbered(number);
-    state.kernel.fleet.put(
+    state.kernel.managed_nodes.put(
         vec![StoredManagedNode::new(number, InstanceOrigin::Registry)],
         &mut output(),
     );
@@ -66,7 +66,10 @@ pub(crate) fn manage(state: &mut Cluster, number: u64) -> NodeId {
         public_rpc_url: None,
         machine: None,
     };
-    state.kernel.fleet.note_spawned(instance, &mut output());
+    state
+        .kernel
+        .managed_nodes
+        .note_spawned(instance, &mut output());
     node
 }
 
@@ -138,15 +141,15 @@ pub(crate) fn beat(state: &mut Cluster, now: Now, i: u8, height: u64) {
 fn beat_reaching(state: &mut Cluster, now: Now, i: u8, height: u64, others: &[u8]) {
     let beat = Heartbeat {
         node_id: NodeId::numbered(i.into()),
-        incarnation: 0,
+        node_start_count: 0,
         sequence_number: now.as_millis() as u64,
         height: Height(height),
-        oldest_block: state.kernel.membership.origin().first_block(),
+        oldest_held_block: state.kernel.membership.origin().first_block(),
         epoch: Epoch(0),
         epoch_record_hash: None,
-        leader: None,
+        head_block_builder: None,
         tx_pool_size: 0,
-        tx_pool_queued: 0,
+        nonce_gapped_tx_count: 0,
         base_fee: None,
         head_certificate: None,
         head_timestamp: None,
@@ -165,13 +168,13 @@ fn beat_reaching(state: &mut Cluster, now: Now, i: u8, height: u64, others: &[u8
         block_retention: None,
         peer_count: 0,
         reachable_peers: others.iter().map(|other| key(*other).public()).collect(),
-        syncing: false,
+        is_syncing: false,
         catch_up_progress: None,
-        resources: None,
+        resource_usage: None,
         last_commit_age_ms: None,
         commit_stats: None,
-        voting: true,
-        unfit_reason: None,
+        is_voting: true,
+        unfit_to_vote_reason: None,
         sealed_epoch: None,
         received_votes: Vec::new(),
         block_proposal_faults: Vec::new(),
@@ -357,7 +360,7 @@ fn votes_shown(state: &Cluster, now: Now, i: u8) -> (bool, Option<&'static str>)
     let status = status::status(state, now, crate::views::status::StatusOverview::default());
     let node = &status.nodes[&NodeId::numbered(i.into())];
     (
-        node.voting,
+        node.is_voting,
         node.voting_fault
             .as_ref()
             .map(|symptom| symptom.code.code()),
@@ -386,7 +389,7 @@ fn a_validator_with_missing_votes_is_flagged_and_not_counted_but_not_yet_replace
     assert_eq!(votes_shown(&state, AT, 4), (false, Some("not_voting")));
     assert_eq!(votes_shown(&state, AT, 3), (true, None));
     let status = status::status(&state, AT, crate::views::status::StatusOverview::default());
-    assert!(status.consensus_possible && status.healthy_nodes == 4);
+    assert!(status.is_consensus_possible && status.healthy_nodes == 4);
     let observed = snapshot::observe(&state.kernel, AT, None);
     assert_eq!(
         (observed.voting_count(), observed.recently_voting_count()),
@@ -422,7 +425,7 @@ fn a_validator_with_missing_votes_is_flagged_and_not_counted_but_not_yet_replace
         crate::views::status::StatusOverview::default(),
     );
     assert!(
-        !status.consensus_possible,
+        !status.is_consensus_possible,
         "node4 does not make up for node3"
     );
     // It votes again.
@@ -443,7 +446,7 @@ fn a_validator_with_missing_votes_is_flagged_and_not_counted_but_not_yet_replace
 fn missing_votes_count_only_if_recently_reported_by_caught_up_validators_of_the_epoch() {
     type Spoil = fn(&mut Heartbeat);
     let spoilt: [(&str, Spoil); 2] = [
-        ("it fetches blocks", |beat| beat.syncing = true),
+        ("it fetches blocks", |beat| beat.is_syncing = true),
         ("it speaks of another epoch", |beat| beat.epoch = Epoch(1)),
     ];
     for (why, change) in spoilt {
@@ -585,10 +588,10 @@ fn a_silent_instance_is_not_removed_while_a_validator_has_no_known_instance() {
 #[test]
 fn a_validator_missing_from_a_restored_store_is_not_treated_as_surplus() {
     let mut state = state(4);
-    state.kernel.fleet.enable_runtime();
+    state.kernel.managed_nodes.enable_runtime();
     let record = StoredManagedNode::new(4, InstanceOrigin::Registry);
     let label = record.label.clone();
-    state.kernel.fleet.put(vec![record], &mut output());
+    state.kernel.managed_nodes.put(vec![record], &mut output());
     // An older copy of the store was put back: the instance is in the books, the node is not.
     state.kernel.nodes.forget(&label);
     let observed = snapshot::observe(&state.kernel, AT, None);
@@ -632,8 +635,8 @@ fn a_recovery_briefly_awaits_validator_restarts_only_if_a_wait_after_exits_is_co
 fn a_node_restarted_for_an_upgrade_stays_a_candidate_for_the_validator_set() {
     let mut state = state(4);
     let label = manage(&mut state, 5);
-    state.kernel.fleet.mark_stopping(&label);
-    state.kernel.fleet.note_exit(
+    state.kernel.managed_nodes.mark_stopping(&label);
+    state.kernel.managed_nodes.note_exit(
         &label,
         InstanceExit::Clean,
         RestartUrgency::Learner,
@@ -646,9 +649,12 @@ fn a_node_restarted_for_an_upgrade_stays_a_candidate_for_the_validator_set() {
         candidates.map(|one| one.label).collect::<Vec<NodeId>>()
     };
     assert_eq!(candidates(&state), std::slice::from_ref(&label));
-    state.kernel.fleet.update(&label, &mut output(), |record| {
-        record.removal_reason = Some(RemovalReason::Surplus);
-    });
+    state
+        .kernel
+        .managed_nodes
+        .update(&label, &mut output(), |record| {
+            record.removal_reason = Some(RemovalReason::Surplus);
+        });
     assert!(candidates(&state).is_empty());
 }
 
@@ -658,14 +664,14 @@ fn a_validator_missing_from_the_store_registers_under_its_label_in_the_epoch_rec
     // The store is a copy from before node3 came; another process of the registry's runs it.
     state.kernel.nodes.forget(&NodeId::numbered(3));
     let request = RegisterRequest {
-        node_id: None,
+        requested_node_id: None,
         wants_first_genesis_seat: false,
         role: Role::Validator,
         volume_id: VolumeId([3; 16]),
-        incarnation: 1,
-        process_id: ProcessId([3; 16]),
+        node_start_count: 1,
+        random_run_id: ProcessId([3; 16]),
         genesis_hash: None,
-        epoch: None,
+        next_block_epoch: None,
         p2p_addresses: vec!["/dns4/node3/tcp/50051".to_owned()],
         http_url: "http://node3:8080".to_owned(),
         rpc_url: "http://node3:8545".to_owned(),
@@ -681,7 +687,7 @@ fn a_validator_missing_from_the_store_registers_under_its_label_in_the_epoch_rec
             key: key(3).public(),
             request_counter: 1,
             token_rights: grant,
-            wall_ms: 1,
+            requested_at_wall_ms: 1,
         };
         let registered = registration::register(&state.kernel, AT, &caller, &request).unwrap();
         let record = registered.record;
@@ -703,7 +709,7 @@ fn an_unapproved_nodes_report_does_not_keep_a_silent_validator_from_failing() {
             .get_mut(&NodeId::numbered(5))
             .unwrap()
             .record
-            .approval = standing;
+            .seat_approval = standing;
         beat(&mut state, AT, 4, 1);
         beat_reaching(&mut state, AT * 2, 5, 1, &[4]);
         assert_eq!(

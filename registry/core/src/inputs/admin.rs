@@ -148,7 +148,7 @@ impl AdminInputs<'_> {
         request: &BeginMaintenance,
     ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core.turn(at, |core, out| {
-            let decided = match core.views().zone_check(at.now) {
+            let decided = match core.views().zone_check(at.monotonic_now) {
                 Some(check) => requests::begin(&check, request, at.wall_ms)?,
                 None => return Err(CallRefusal::StillForming.into()),
             };
@@ -171,7 +171,10 @@ impl AdminInputs<'_> {
     /// Replaces the token with which any node may connect.
     pub fn rotate_join_token(&mut self, at: ClockReadings, new_token: TokenId) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
-            core.cluster.kernel.tokens.rotate_join_token(new_token, out);
+            core.cluster
+                .kernel
+                .admission_tokens
+                .rotate_join_token(new_token, out);
         })
     }
 
@@ -181,8 +184,9 @@ impl AdminInputs<'_> {
         at: ClockReadings,
         token: ValidatorToken,
     ) -> InputOutcome<Result<(), CallError>> {
-        self.core
-            .turn(at, |core, out| core.cluster.kernel.tokens.issue(token, out))
+        self.core.turn(at, |core, out| {
+            core.cluster.kernel.admission_tokens.issue(token, out)
+        })
     }
 
     /// Revokes a token for a validator.
@@ -191,8 +195,9 @@ impl AdminInputs<'_> {
         at: ClockReadings,
         id: &TokenId,
     ) -> InputOutcome<Result<(), CallError>> {
-        self.core
-            .turn(at, |core, out| core.cluster.kernel.tokens.revoke(id, out))
+        self.core.turn(at, |core, out| {
+            core.cluster.kernel.admission_tokens.revoke(id, out)
+        })
     }
 
     /// `POST /shutdown`: stops managed nodes in order and starts none any more. Returns the

@@ -29,7 +29,7 @@ impl BackupInputs<'_> {
     /// `POST /backup/failure`.
     pub fn report_failure(&mut self, state_only: bool, cause: String) {
         // A shutdown interrupts a running snapshot, which is no failure of the backup.
-        if !self.core.cluster.kernel.fleet.is_shut_down() {
+        if !self.core.cluster.kernel.managed_nodes.is_shut_down() {
             self.core.cluster.backups.failed(state_only, cause);
         }
     }

@@ -79,7 +79,7 @@ impl GovernanceInputs<'_> {
         sign: impl FnOnce(&mut GovernanceProposalHandler<'_>) -> Result<ClusterEvent, CallRefusal>,
     ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core.turn(at, |core, out| {
-            if !core.may_act(at.now) {
+            if !core.may_act(at.monotonic_now) {
                 return Err(CallRefusal::ValidatorsChange.into());
             }
 

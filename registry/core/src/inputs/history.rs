@@ -25,7 +25,7 @@ pub struct HistoryInputs<'a> {
 impl HistoryInputs<'_> {
     /// Returns the nodes whose data the runtime should read, for blocks that no running node holds.
     pub fn wanted_readers(&mut self, now: Now) -> Vec<NodeId> {
-        let is_shut_down = self.core.cluster.kernel.fleet.is_shut_down();
+        let is_shut_down = self.core.cluster.kernel.managed_nodes.is_shut_down();
         if !self.core.may_act(now) || is_shut_down {
             return Vec::new();
         }
@@ -41,7 +41,7 @@ impl HistoryInputs<'_> {
     pub fn reader_failed(&mut self, now: Now, node: NodeId, fault: Notice) {
         self.core
             .cluster
-            .restoration
+            .block_restoration
             .reader_failed(node, fault, now);
     }
 

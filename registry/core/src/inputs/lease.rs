@@ -32,9 +32,9 @@ impl LeaseInputs<'_> {
         ballot_in_lease: Option<Ballot>,
     ) -> InputOutcome<Result<Option<Ballot>, CallError>> {
         self.core.turn(at, |core, out| {
-            let was_lapsed = core.cluster.kernel.lease_fence(at.now).is_some();
+            let was_lapsed = core.cluster.kernel.lease_fence(at.monotonic_now).is_some();
             core.cluster.kernel.lease_expires_at = until;
-            if core.cluster.kernel.lease_fence(at.now).is_some() {
+            if core.cluster.kernel.lease_fence(at.monotonic_now).is_some() {
                 return Ok(None);
             }
 
@@ -45,7 +45,7 @@ impl LeaseInputs<'_> {
             }
 
             let chain = core.cluster.kernel.membership.chain();
-            let validators = chain.map(|chain| &chain.validators);
+            let validators = chain.map(|chain| &chain.validators_in_force);
             Ok(core.recovery.read_lease(validators, ballot_in_lease))
         })
     }
@@ -54,7 +54,10 @@ impl LeaseInputs<'_> {
     /// should name. From the first call on, a ballot sends no directive before the lease names it.
     pub fn sync_local(&mut self, ballot_in_lease: Option<Ballot>) -> Option<Ballot> {
         let state = &self.core.cluster.kernel;
-        let validators = state.membership.chain().map(|chain| &chain.validators);
+        let validators = state
+            .membership
+            .chain()
+            .map(|chain| &chain.validators_in_force);
         let runs_all_validators = fences::runs_all_validators(state);
         self.core
             .recovery

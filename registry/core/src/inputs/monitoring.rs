@@ -39,8 +39,8 @@ impl MonitoringInputs<'_> {
             halts::review(&mut core.cluster.kernel, out);
 
             let warnings = warning_sources(core, at).warnings();
-            let plan = core.current_plan(at.now);
-            status_assembler(core, at.now).assemble(warnings, &plan, decisions, steps)
+            let plan = core.current_plan(at.monotonic_now);
+            status_assembler(core, at.monotonic_now).assemble(warnings, &plan, decisions, steps)
         })
     }
 
@@ -74,10 +74,10 @@ fn warning_sources(core: &RegistryCore, at: ClockReadings) -> WarningSources<'_>
         cluster: &core.cluster,
         recovery: &core.recovery,
         shell_reports: &core.shell_reports,
-        obstacles: core.views().obstacles(at.now),
+        obstacles: core.views().obstacles(at.monotonic_now),
         registry_backup_bytes: core.registry_backup_bytes,
         volume_expansion_faults: &core.volume_expansion_faults,
-        clocks: at,
+        clock_readings: at,
     }
 }
 
@@ -91,7 +91,7 @@ fn status_assembler(core: &RegistryCore, now: Now) -> StatusAssembler<'_> {
         control_plane: &core.shell_reports.control_plane,
         authority_key: core.authority_key(),
         healing_dependencies: views.deployment(now),
-        zone_check: reservation.and_then(|_| views.zone_check(now)),
+        zone_maintenance_check: reservation.and_then(|_| views.zone_check(now)),
         now,
     }
 }

@@ -43,7 +43,13 @@ impl NodeInputs<'_> {
         self.core.turn(at, |core, out| {
             let answer = core.registrar(out).register(signed, token, request);
             let state = &mut core.cluster.kernel;
-            refused::note_outcome(state, at.now, signed, request.epoch, answer.as_ref().err());
+            refused::note_outcome(
+                state,
+                at.monotonic_now,
+                signed,
+                request.next_block_epoch,
+                answer.as_ref().err(),
+            );
             answer
         })
     }
@@ -60,7 +66,13 @@ impl NodeInputs<'_> {
             let answer = core.registrar(out).heartbeat(signed, beat);
 
             let state = &mut core.cluster.kernel;
-            refused::note_outcome(state, at.now, signed, epoch, answer.as_ref().err());
+            refused::note_outcome(
+                state,
+                at.monotonic_now,
+                signed,
+                epoch,
+                answer.as_ref().err(),
+            );
 
             let mut health = answer?;
             core.incident_monitor
@@ -131,8 +143,8 @@ impl NodeInputs<'_> {
             }
 
             let nodes = &mut state.nodes;
-            nodes.check_replay_and_rate(at.now, &signed.key, signed.request_counter)?;
-            Ok(nodes.note_full_disk(at.now, &signed.key)?)
+            nodes.check_replay_and_rate(at.monotonic_now, &signed.key, signed.request_counter)?;
+            Ok(nodes.note_full_disk(at.monotonic_now, &signed.key)?)
         })
     }
 
@@ -146,7 +158,7 @@ impl NodeInputs<'_> {
     ) -> InputOutcome<Result<AcceptedChangeResponse, CallError>> {
         self.core.turn(at, |core, out| {
             let nodes = &mut core.cluster.kernel.nodes;
-            nodes.check_replay_and_rate(at.now, &signed.key, signed.request_counter)?;
+            nodes.check_replay_and_rate(at.monotonic_now, &signed.key, signed.request_counter)?;
             nodes.check_label(&signed.key, label)?;
 
             core.operator(out)

@@ -32,11 +32,14 @@ impl ReconcilerInputs<'_> {
     /// Returns the current plan. Each new reason for waiting becomes one event.
     pub fn plan(&mut self, at: ClockReadings) -> InputOutcome<Plan> {
         self.core.turn(at, |core, out| {
-            let is_starting = core.cluster.kernel.fleet.was_shut_down();
-            core.cluster.kernel.fleet.note_startup(is_starting, out);
+            let is_starting = core.cluster.kernel.managed_nodes.was_shut_down();
+            core.cluster
+                .kernel
+                .managed_nodes
+                .note_startup(is_starting, out);
             advance_maintenance(core, out);
 
-            let plan = core.current_plan(at.now);
+            let plan = core.current_plan(at.monotonic_now);
             if !plan.proposes_record() {
                 core.cluster
                     .kernel
@@ -65,7 +68,7 @@ impl ReconcilerInputs<'_> {
         self.core.turn(at, |core, out| match action {
             PlanAction::Start(label) => start_instance(core, &label, out),
             PlanAction::Stop(label) => {
-                let fleet = &mut core.cluster.kernel.fleet;
+                let fleet = &mut core.cluster.kernel.managed_nodes;
                 fleet.order_stop(&label, out).map(RuntimeCommand::Stop)
             }
             PlanAction::Remove { label, why } => {
@@ -123,7 +126,13 @@ fn start_instance(
     label: &NodeId,
     out: &mut EffectCollector,
 ) -> Option<RuntimeCommand> {
-    let record = &core.cluster.kernel.fleet.managed().get(label)?.record;
+    let record = &core
+        .cluster
+        .kernel
+        .managed_nodes
+        .managed()
+        .get(label)?
+        .record;
     let release = core.cluster.upgrades.release_for(record);
 
     let mut command = core.instances(out).start(label, release);
@@ -145,7 +154,7 @@ fn advance_maintenance(core: &mut RegistryCore, out: &mut EffectCollector) {
 
     let is_complete = core
         .views()
-        .zone_check(out.input_time.now)
+        .zone_check(out.input_time.monotonic_now)
         .is_some_and(|check| requests::is_complete(&check, &reservation));
     if is_complete {
         requests::advance(&mut core.cluster, reservation, out);

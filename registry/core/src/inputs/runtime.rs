@@ -40,8 +40,9 @@ impl RuntimeInputs<'_> {
     ) -> InputOutcome<()> {
         self.core.turn(at, |core, _| {
             if runtime.starts_nodes {
-                core.cluster.kernel.fleet.enable_runtime();
-                core.listing_memory.runtime_creates_genesis_nodes = runtime.creates_genesis_nodes;
+                core.cluster.kernel.managed_nodes.enable_runtime();
+                core.runtime_listing_memory.runtime_creates_genesis_nodes =
+                    runtime.creates_genesis_nodes;
             }
         })
     }
@@ -70,7 +71,10 @@ impl RuntimeInputs<'_> {
         fault: Option<Notice>,
     ) -> InputOutcome<()> {
         self.core.turn(at, |core, _| {
-            core.cluster.kernel.fleet.note_preflight(fault, at.now);
+            core.cluster
+                .kernel
+                .managed_nodes
+                .note_preflight(fault, at.monotonic_now);
         })
     }
 
@@ -88,7 +92,7 @@ impl RuntimeInputs<'_> {
     /// Records the nodes whose data the runtime holds. The list takes effect with the next
     /// [listing](Self::observe_instances).
     pub fn set_nodes_with_data(&mut self, labels: Vec<NodeId>) {
-        self.core.listing_memory.nodes_with_data = labels.into_iter().collect();
+        self.core.runtime_listing_memory.nodes_with_data = labels.into_iter().collect();
     }
 
     /// Handles a listing of all instances. Returns the duplicates, which must be stopped.
@@ -105,7 +109,7 @@ impl RuntimeInputs<'_> {
         self.core.turn(at, |core, out| {
             let mut inventory = RuntimeListingHandler {
                 state: &mut core.cluster.kernel,
-                memory: &mut core.listing_memory,
+                memory: &mut core.runtime_listing_memory,
                 out,
             };
             let duplicates = inventory.observe(listing, has_missed_changes);
@@ -122,7 +126,7 @@ impl RuntimeInputs<'_> {
         change: RuntimeChange,
     ) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
-            let since = core.listing_memory.running_since(at.now);
+            let since = core.runtime_listing_memory.running_since(at.monotonic_now);
             core.instances(out).on_runtime_change(change, since);
         })
     }
@@ -131,7 +135,10 @@ impl RuntimeInputs<'_> {
     /// [`Command::Spawn`](crate::instance::RuntimeCommand::Spawn).
     pub fn spawned(&mut self, at: ClockReadings, instance: Instance) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
-            core.cluster.kernel.fleet.note_spawned(instance, out);
+            core.cluster
+                .kernel
+                .managed_nodes
+                .note_spawned(instance, out);
         })
     }
 
@@ -171,22 +178,28 @@ impl RuntimeInputs<'_> {
     /// [`Command::DestroyKey`](crate::instance::RuntimeCommand::DestroyKey).
     pub fn key_destroyed(&mut self, at: ClockReadings, label: &NodeId) -> InputOutcome<()> {
         self.core.turn(at, |core, out| {
-            core.cluster.retention.key_destroyed(label, out);
+            core.cluster
+                .removed_node_data_retention
+                .key_destroyed(label, out);
         })
     }
 
     /// Records that the runtime completed
     /// [`Command::Erase`](crate::instance::RuntimeCommand::Erase).
     pub fn erased(&mut self, at: ClockReadings, label: &NodeId) -> InputOutcome<()> {
-        self.core
-            .turn(at, |core, out| core.cluster.retention.erased(label, out))
+        self.core.turn(at, |core, out| {
+            core.cluster.removed_node_data_retention.erased(label, out);
+        })
     }
 
     /// Records that the runtime could not destroy a node's key or erase its data. The command is
     /// retried later.
     pub fn disposal_failed(&mut self, at: ClockReadings, label: &NodeId) -> InputOutcome<()> {
-        self.core
-            .turn(at, |core, out| core.cluster.retention.postpone(label, out))
+        self.core.turn(at, |core, out| {
+            core.cluster
+                .removed_node_data_retention
+                .postpone(label, out);
+        })
     }
 
     /// Returns the volumes that the runtime should expand; none while this registry must not act.

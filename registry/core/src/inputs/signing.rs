@@ -41,7 +41,7 @@ impl SigningInputs<'_> {
         self.core.turn(at, |core, out| {
             let authority = core.authority_key();
             let state = &mut core.cluster.kernel;
-            if state.holds_lease(at.now) {
+            if state.holds_lease(at.monotonic_now) {
                 state
                     .membership
                     .put_signature(&authority, number, signature, out);
@@ -69,7 +69,7 @@ impl SigningInputs<'_> {
     /// Records the size of a message that the signer refuses although it signs short ones, with the
     /// signer's answer; `None` if it refuses none.
     pub fn set_size_limit(&mut self, refused: Option<(usize, Notice)>) {
-        self.core.shell_reports.signer_size_refusal = refused;
+        self.core.shell_reports.signer_refused_size_and_answer = refused;
     }
 
     /// Records why the signer is unavailable; `None` when it signs.

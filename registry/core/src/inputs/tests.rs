@@ -48,9 +48,9 @@ pub(crate) fn key(i: u8) -> KeyPair {
 fn settings() -> CoreSettings {
     CoreSettings {
         rules: ClusterRules::for_validators(NODES.into()),
-        genesis: GenesisTemplate::development(&ConsensusTiming::default()),
-        authority: key(99).into(),
-        appointment: None,
+        genesis_template: GenesisTemplate::development(&ConsensusTiming::default()),
+        authority_signer: key(99).into(),
+        authority_appointment: None,
     }
 }
 
@@ -87,7 +87,7 @@ impl<'a> Life<'a> {
 
     fn start_with(disk: &'a mut Disk, number: u8, settings: CoreSettings) -> Option<Self> {
         let at = ClockReadings {
-            now: Now::ZERO,
+            monotonic_now: Now::ZERO,
             wall_ms: 1_000_000 * u64::from(number),
         };
         let id = StartId([number; 16]);
@@ -100,7 +100,7 @@ impl<'a> Life<'a> {
         &mut self,
         input: impl FnOnce(&mut RegistryCore, ClockReadings) -> InputOutcome<T>,
     ) -> Option<T> {
-        self.at.now += Duration::from_millis(10);
+        self.at.monotonic_now += Duration::from_millis(10);
         self.at.wall_ms += 10;
         let outcome = input(&mut self.core, self.at);
         self.disk.settle(outcome)
@@ -156,14 +156,14 @@ impl<'a> Life<'a> {
         };
         let token = TokenId::Instance(NodeId::numbered(i.into()));
         let request = RegisterRequest {
-            node_id: Some(NodeId::numbered(i.into())),
+            requested_node_id: Some(NodeId::numbered(i.into())),
             wants_first_genesis_seat: i == 1,
             role: Role::Validator,
             volume_id: VolumeId([i; 16]),
-            incarnation: 1,
-            process_id: ProcessId([i; 16]),
+            node_start_count: 1,
+            random_run_id: ProcessId([i; 16]),
             genesis_hash: None,
-            epoch: None,
+            next_block_epoch: None,
             p2p_addresses: vec![format!("/dns4/node{i}/tcp/50051")],
             http_url: format!("http://node{i}:8080"),
             rpc_url: format!("http://node{i}:8545"),
@@ -194,7 +194,7 @@ fn live(
             shown = answer.genesis.or(shown.take());
         }
         let chain = life.core.state().membership.chain().unwrap();
-        let mut members = chain.validators.members().to_vec();
+        let mut members = chain.validators_in_force.members().to_vec();
         members.rotate_left(1);
         life.input(|core, at| {
             core.reconciler()
@@ -262,7 +262,7 @@ fn until_enough_validators_register_only_nodes_with_existing_data_are_started() 
     let mut life = Life::start(&mut copy, 2).unwrap();
     life.reconcile(&mut elsewhere).unwrap();
     // By now all validators on record count as failed.
-    life.at.now += Duration::from_secs(3_600);
+    life.at.monotonic_now += Duration::from_secs(3_600);
     life.reconcile(&mut elsewhere).unwrap();
     assert!(elsewhere.is_empty(), "{elsewhere:?}");
     assert_eq!(
@@ -309,10 +309,10 @@ fn a_node_that_crashes_before_any_validator_registers_is_restarted_after_a_delay
     };
     life.input(|core, at| core.runtime().instance_changed(at, ended))
         .unwrap();
-    life.at.now += Duration::from_secs(1);
+    life.at.monotonic_now += Duration::from_secs(1);
     let plan = life.input(|core, at| core.reconciler().plan(at)).unwrap();
     assert_eq!(plan.actions, [], "on a copy, the living registry is sooner");
-    life.at.now += Duration::from_secs(1);
+    life.at.monotonic_now += Duration::from_secs(1);
     let plan = life.input(|core, at| core.reconciler().plan(at)).unwrap();
     assert_eq!(plan.actions, [PlanAction::Start(node)]);
 }
@@ -344,7 +344,7 @@ fn a_late_start_event_does_not_make_an_ordered_stop_look_like_a_manual_stop() {
         life.input(|core, at| core.runtime().instance_changed(at, change))
             .unwrap();
     }
-    let managed = &life.core.state().fleet.managed()[&node];
+    let managed = &life.core.state().managed_nodes.managed()[&node];
     assert!(!managed.is_running());
     assert_eq!(
         managed.record.deliberate_stop, None,
@@ -372,8 +372,8 @@ fn the_store_refuses_a_second_record_for_an_epoch_and_one_from_an_outdated_recov
     );
     let start = before.registry_starts.keys().next().copied().unwrap();
     let ballot = axolotl_common::recovery::Ballot {
-        registry_start: start,
-        attempt: 1,
+        opening_registry_run: start,
+        attempt_number: 1,
     };
     let stale = StoreWrite::RecoveryRecord {
         ballot,
@@ -414,7 +414,7 @@ fn a_genesis_has_compact_storage_unless_a_validator_would_refuse_it() {
 
 #[test]
 fn nodes_are_killed_on_request_on_development_chains_only() {
-    let development = settings().genesis;
+    let development = settings().genesis_template;
     let own = serde_json::json!({ "config": chain_config(4_242), "alloc": {} });
     let own = GenesisTemplate::parse(own.to_string().as_bytes()).unwrap();
     let marked = own.clone().in_development_mode(31_337);
@@ -428,7 +428,7 @@ fn nodes_are_killed_on_request_on_development_chains_only() {
             left: usize::MAX,
         };
         let settings = CoreSettings {
-            genesis,
+            genesis_template: genesis,
             ..settings()
         };
         let mut life = Life::start_with(&mut disk, 1, settings).unwrap();

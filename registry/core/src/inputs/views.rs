@@ -40,7 +40,7 @@ impl<'a> CoreViews<'a> {
     /// first.
     pub fn membership(&self, steps: Vec<Event>) -> MembershipResponse {
         let recovery = healing::recovery_status(&self.core.recovery, steps);
-        let authority = self.core.settings.authority.public();
+        let authority = self.core.settings.authority_signer.public();
         discovery::membership(&self.core.cluster.kernel, authority, recovery)
     }
 
@@ -145,9 +145,9 @@ impl<'a> CoreViews<'a> {
     pub(super) fn zone_check(&self, now: Now) -> Option<ZoneCheck<'a>> {
         Some(ZoneCheck {
             cluster: &self.core.cluster,
-            deployment: self.deployment(now)?,
-            control: &self.core.shell_reports.control_plane,
-            verdicts: self.core.cluster.kernel.liveness_verdicts(now),
+            healing_dependencies: self.deployment(now)?,
+            control_plane: &self.core.shell_reports.control_plane,
+            liveness_verdicts: self.core.cluster.kernel.liveness_verdicts(now),
             now,
         })
     }

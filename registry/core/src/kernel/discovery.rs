@@ -43,16 +43,20 @@ fn is_awaited(state: &KernelState, node: &Node) -> bool {
             .volatile
             .last_heartbeat
             .as_ref()
-            .is_some_and(|(_, beat)| beat.voting);
+            .is_some_and(|(_, beat)| beat.is_voting);
         return !is_voting;
     }
-    if state.feature_requests.spares.contains(&record.label) {
+    if state
+        .planner_requests_from_features
+        .spares
+        .contains(&record.label)
+    {
         return candidates::stage(node, Some(NodeState::Healthy)) != CandidateStage::Ready;
     }
 
     // Any other node may be needed for a seat, unless it is an observer or the registry already has
     // enough other candidates.
-    !record.is_observer && !state.fleet.surplus().contains_key(&record.label)
+    !record.is_observer && !state.managed_nodes.surplus().contains_key(&record.label)
 }
 
 /// Returns the time within which the next heartbeat is expected, or 0 for the node's own interval.
@@ -123,12 +127,12 @@ pub(crate) fn health(
         highest_certificate: certificate.cloned().map(Box::new),
         node_id: label.clone(),
         counted_as_heartbeat: counted,
-        state: verdict.state,
-        last_seen: rfc3339(node.volatile.last_seen_wall_ms),
-        epoch: state
+        node_state: verdict.state,
+        last_heartbeat_at: rfc3339(node.volatile.last_seen_wall_ms),
+        registry_epoch: state
             .membership
             .chain()
-            .map(|chain| chain.validators.epoch())
+            .map(|chain| chain.validators_in_force.epoch())
             .unwrap_or_default(),
         role: candidates::role(state, &node.record, now),
         heartbeat_interval_ms: next_heartbeat_ms(&state.rules.timings, is_awaited(state, node)),
@@ -142,7 +146,7 @@ fn joining_keys(state: &KernelState, now: Now) -> Vec<PublicKey> {
         let reports_in_time = node
             .volatile
             .last_seen_at
-            .is_some_and(|at| now < at + state.rules.timings.unhealthy_after);
+            .is_some_and(|at| now < at + state.rules.timings.unhealthy_after_silence);
         reports_in_time && node.volatile.caught_up_since.is_none() && state.is_trusted(&node.record)
     };
     state
@@ -205,8 +209,8 @@ fn discovered_node(state: &KernelState, node: &Node, now: Now) -> DiscoveredNode
     DiscoveredNode {
         id: node.record.label.clone(),
         peer_id: node.record.public_key.peer_id(),
-        address,
-        port,
+        p2p_host: address,
+        p2p_port: port,
         multiaddrs: dialable_addresses(state, &node.record),
         role: candidates::role(state, &node.record, now),
         is_leader: state.validator_conduct.leader() == Some(&node.record.label),
@@ -219,14 +223,19 @@ pub(crate) fn tokens_response(state: &KernelState) -> TokensResponse {
     let status_of = |token: &ValidatorToken| TokenStatus {
         id: token.id.clone(),
         bound_node_key: token.bound_node_key,
-        expires: rfc3339(token.expires_ms),
+        expires_at: rfc3339(token.expires_if_unused_at_ms),
         used_by: token
             .used_by
             .and_then(|key| state.nodes.labels().get(&key).cloned()),
     };
     TokensResponse {
-        join_token: state.tokens.join_token().cloned(),
-        validator_tokens: state.tokens.issued().values().map(status_of).collect(),
+        join_token: state.admission_tokens.join_token().cloned(),
+        validator_tokens: state
+            .admission_tokens
+            .issued()
+            .values()
+            .map(status_of)
+            .collect(),
     }
 }
 
@@ -241,9 +250,9 @@ pub(crate) fn membership(
         chain_id: chain.map(|chain| chain.genesis_document.chain().id.0),
         genesis_hash: chain.map(|chain| chain.genesis_document.hash()),
         authority_key,
-        epoch: chain.map(|chain| chain.validators.epoch()),
+        epoch: chain.map(|chain| chain.validators_in_force.epoch()),
         quorum: chain
-            .map(|chain| chain.validators.quorum())
+            .map(|chain| chain.validators_in_force.quorum())
             .unwrap_or_default(),
         pending_record_epoch: chain
             .and_then(|chain| Some(chain.pending_epoch_record.as_ref()?.record.number)),

@@ -92,13 +92,15 @@ pub struct StorePosition {
     pub etcd_cluster_id: u64,
     /// When `axolotl` created, moved or restored the store, in milliseconds since 1970. Each of
     /// these operations deletes the lease.
-    pub created_ms: u64,
+    #[serde(rename = "created_ms")]
+    pub store_created_unix_ms: u64,
     /// Revision of the store's last write. Unlike etcd's own revision, it is raised neither by
     /// other clients nor by `--bump-revision`.
     #[serde(rename = "last_write")]
     pub last_write_revision: Revision,
     /// Whether the store has a genesis.
-    pub has_chain: bool,
+    #[serde(rename = "has_chain")]
+    pub has_genesis: bool,
 }
 
 /// Why a store cannot be a continuation of the one that a replica saw before.
@@ -167,7 +169,7 @@ impl StoreRollbackWitness {
             let new_revisions = found
                 .last_write_revision
                 .saturating_sub(previous.last_write_revision);
-            let is_same_store = found.created_ms == previous.created_ms;
+            let is_same_store = found.store_created_unix_ms == previous.store_created_unix_ms;
             self.has_watched_store_being_written = if !is_same_store {
                 false
             } else if read_gap <= MAX_READ_GAP || mutant!(MissedWritesTrusted) {
@@ -213,7 +215,7 @@ impl StoreRollbackWitness {
     pub fn campaign_delay(&self) -> Duration {
         let has_chain = self
             .newest_seen_position
-            .is_some_and(|position| position.has_chain);
+            .is_some_and(|position| position.has_genesis);
         if has_chain && !self.trusts_lease() {
             CAMPAIGN_DELAY
         } else {
@@ -243,15 +245,15 @@ pub fn fence_lost_writes(
 
 /// Checks that the store which a replica has `found` continues the one that it saw before.
 fn check_no_rollback(previous: StorePosition, found: StorePosition) -> Result<(), StoreRollback> {
-    if previous.has_chain && !found.has_chain {
+    if previous.has_genesis && !found.has_genesis {
         return Err(StoreRollback::ChainMissing);
     }
 
     // A store that `axolotl` has moved or restored since may have any cluster id and revision.
-    if found.created_ms > previous.created_ms {
+    if found.store_created_unix_ms > previous.store_created_unix_ms {
         return Ok(());
     }
-    if found.created_ms < previous.created_ms {
+    if found.store_created_unix_ms < previous.store_created_unix_ms {
         return Err(StoreRollback::Superseded);
     }
 

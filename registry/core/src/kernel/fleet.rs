@@ -77,7 +77,7 @@ pub struct Fleet {
     replacement_delay_after_stop: Duration,
     last_stop_at: Option<Now>,
     /// The candidates that are not needed, and since when.
-    surplus_since: BTreeMap<NodeId, Now>,
+    unneeded_candidates_since: BTreeMap<NodeId, Now>,
     /// Delays the next new node after added nodes have run without ever joining.
     spawn_backoff: RestartBackoff,
     /// Why the runtime's own check says that it cannot start a new node.
@@ -98,7 +98,7 @@ impl Fleet {
             managed.insert(label.clone(), ManagedNode::new(record));
         }
 
-        let stop_grace = if rules.spare_nodes == 0 {
+        let stop_grace = if rules.spare_node_count == 0 {
             STOP_GRACE
         } else {
             STOP_GRACE_WITH_SPARES
@@ -106,7 +106,7 @@ impl Fleet {
         Self {
             managed_nodes: managed,
             highest_reserved_node_number: stored.highest_node_number,
-            is_shutdown_stored: stored.is_shut_down,
+            is_shutdown_stored: stored.are_managed_nodes_shut_down,
             replacement_delay_after_stop: stop_grace,
             ..Self::default()
         }
@@ -185,7 +185,7 @@ impl Fleet {
 
     /// Returns the candidates that are not needed, and since when.
     pub(crate) fn surplus(&self) -> &BTreeMap<NodeId, Now> {
-        &self.surplus_since
+        &self.unneeded_candidates_since
     }
 
     /// Returns the end of the back-off before another node may be added.
@@ -263,7 +263,7 @@ impl Fleet {
     pub(crate) fn revive(&mut self, label: &NodeId, out: &mut EffectCollector) {
         if let Some(managed) = self.managed_nodes.get_mut(label) {
             managed.backoff.allow_retry();
-            managed.apply(InstanceTransition::Retry(out.input_time.now));
+            managed.apply(InstanceTransition::Retry(out.input_time.monotonic_now));
         }
         self.update(label, out, |record| record.deliberate_stop = None);
     }
@@ -314,9 +314,10 @@ impl Fleet {
 
     /// Sets the candidates that are not needed. One that was already surplus keeps its time.
     pub(crate) fn set_surplus(&mut self, labels: Vec<NodeId>, now: Now) {
-        self.surplus_since.retain(|label, _| labels.contains(label));
+        self.unneeded_candidates_since
+            .retain(|label, _| labels.contains(label));
         for label in labels {
-            self.surplus_since.entry(label).or_insert(now);
+            self.unneeded_candidates_since.entry(label).or_insert(now);
         }
     }
 
@@ -378,7 +379,7 @@ impl Fleet {
         let is_first_start = managed.record.created_by == InstanceOrigin::Registry
             && managed.record.spawn_attempts == 1;
 
-        managed.apply(InstanceTransition::Spawned(out.input_time.now));
+        managed.apply(InstanceTransition::Spawned(out.input_time.monotonic_now));
         managed.has_data = true;
         managed.backoff.note_start();
         self.update(&node, out, |record| record.instance = Some(instance));
@@ -509,7 +510,7 @@ impl Fleet {
             return;
         };
         let node = label.clone();
-        let now = out.input_time.now;
+        let now = out.input_time.monotonic_now;
 
         let cause = if managed.is_stopping() {
             InstanceEndCause::ByRegistry

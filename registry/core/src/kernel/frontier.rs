@@ -49,7 +49,7 @@ pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> Frontie
         .backup_archive_reports
         .unverified_certificates(chain, key);
     proofs
-        .certificates
+        .highest_certificates
         .extend(archived_certificates.take(FrontierProofs::MAX).cloned());
     if !chain.has_named(key) {
         return proofs;
@@ -60,10 +60,10 @@ pub fn proofs_for(state: &KernelState, key: &PublicKey, epoch: Epoch) -> Frontie
     let ended_epochs = chain
         .ended_with_seat(*key, epoch)
         .filter(|_| !mutant!(EpochEndsWithheld))
-        .take(FrontierProofs::MAX - proofs.certificates.len());
+        .take(FrontierProofs::MAX - proofs.highest_certificates.len());
     let mut record_bytes = 0;
     for (set, successor) in ended_epochs {
-        proofs.certificates.extend(
+        proofs.highest_certificates.extend(
             state
                 .epoch_certificates
                 .highest_of_epoch(set.epoch())
@@ -138,7 +138,9 @@ fn continues_old_timeline(
     chain: &TrackedChain,
     archive: &BackupArchiveEnd,
 ) -> bool {
-    let archived_timeline = archive.frontier.and_then(|archived| archived.timeline);
+    let archived_timeline = archive
+        .frontier
+        .and_then(|archived| archived.timeline_start_epoch);
     if archived_timeline <= Some(chain.timeline()) {
         return false;
     }
@@ -148,15 +150,16 @@ fn continues_old_timeline(
     let nodes = state.nodes.all().values();
     let heartbeats = nodes.filter_map(|node| Some((node, node.volatile.last_heartbeat.as_ref()?)));
     let newest_heartbeat_at = heartbeats.clone().map(|(_, (at, _))| *at).max();
-    let is_recent = |at: Now| Some(at + state.rules.timings.unhealthy_after) > newest_heartbeat_at;
+    let is_recent =
+        |at: Now| Some(at + state.rules.timings.unhealthy_after_silence) > newest_heartbeat_at;
 
     let old_timeline_voters = heartbeats.filter(|(node, (at, heartbeat))| {
-        chain.validators.contains(&node.record.public_key)
+        chain.validators_in_force.contains(&node.record.public_key)
             && is_recent(*at)
-            && heartbeat.voting
+            && heartbeat.is_voting
             && archives::has_passed(archive, chain, heartbeat.epoch)
     });
-    old_timeline_voters.count() >= chain.validators.quorum()
+    old_timeline_voters.count() >= chain.validators_in_force.quorum()
 }
 
 /// Returns why the site must not heal: it has forked from its archive, or is an old copy.
@@ -174,11 +177,11 @@ pub(crate) fn fence(state: &KernelState, now: Now) -> Option<RegistryFenceReason
     // The first validators to report after the registry's start may be those that lag. Wait until
     // all have reported, or until the others have had enough time to do so.
     let reporting_validators = last_heartbeats(state)
-        .filter(|(node, _)| chain.validators.contains(&node.record.public_key))
+        .filter(|(node, _)| chain.validators_in_force.contains(&node.record.public_key))
         .count();
-    let have_all_reported = reporting_validators == chain.validators.len();
+    let have_all_reported = reporting_validators == chain.validators_in_force.len();
     let has_waited_for_others =
-        reporting_validators > 0 && now >= state.rules.timings.unhealthy_after;
+        reporting_validators > 0 && now >= state.rules.timings.unhealthy_after_silence;
     if !have_all_reported && !has_waited_for_others {
         return None;
     }
@@ -187,7 +190,7 @@ pub(crate) fn fence(state: &KernelState, now: Now) -> Option<RegistryFenceReason
         platform: state.rules.platform,
         archive_epoch: archived.epoch,
         later_archive_timeline: archived
-            .timeline
+            .timeline_start_epoch
             .filter(|timeline| *timeline > chain.timeline()),
     })
 }
@@ -205,10 +208,13 @@ pub(crate) fn is_quarantined(state: &KernelState, node: &Node) -> bool {
     // A node that is unfit to vote may have other blocks if it reports a conflict or an old copy of
     // its disk. If it is still in an ended epoch, any reason counts: it may have signed blocks in
     // that epoch, at heights where the registry has no certificate to compare them with.
-    let may_have_other_blocks = heartbeat.unfit_reason.as_ref().is_some_and(|reason| {
-        heartbeat.epoch < chain.validators.epoch()
-            || [UNFIT_CONFLICT, UNFIT_OLD_COPY].contains(&reason.code.as_str())
-    });
+    let may_have_other_blocks = heartbeat
+        .unfit_to_vote_reason
+        .as_ref()
+        .is_some_and(|reason| {
+            heartbeat.epoch < chain.validators_in_force.epoch()
+                || [UNFIT_CONFLICT, UNFIT_OLD_COPY].contains(&reason.code.as_str())
+        });
     let key = &node.record.public_key;
     may_have_other_blocks || state.epoch_certificates.contradiction(key).is_some()
 }
@@ -223,7 +229,8 @@ pub(crate) fn disown(
     let chain = state.membership.chain().ok_or(RecoveryRefusal::NoChain)?;
     let timeline = request.timeline;
 
-    let archived_timeline = unreached_archive(state).and_then(|archive| archive.frontier?.timeline);
+    let archived_timeline =
+        unreached_archive(state).and_then(|archive| archive.frontier?.timeline_start_epoch);
     let is_later_archived_timeline =
         archived_timeline == Some(timeline) && timeline > chain.timeline();
     if !is_later_archived_timeline {
@@ -234,12 +241,12 @@ pub(crate) fn disown(
 
     if !chain.authorities().accepts_disown(
         &chain.genesis_document.chain(),
-        &chain.validators,
+        &chain.validators_in_force,
         timeline,
         &request.approvals,
     ) {
         return Err(RecoveryRefusal::NotApproved {
-            epoch_in_force: chain.validators.epoch(),
+            epoch_in_force: chain.validators_in_force.epoch(),
             timeline_to_disown: Some(timeline),
         });
     }

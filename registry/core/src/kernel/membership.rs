@@ -49,7 +49,7 @@ pub struct Membership {
     foreign_genesis_hash: Option<Hash>,
     is_foreign_genesis_stored: bool,
     /// The desired number of validators on a chain without owners.
-    target_validators: usize,
+    target_validator_count: usize,
     /// The epoch in force, and the head when this process first saw it in force.
     epoch_and_head_when_first_seen: (Epoch, Height),
     successor_record_poll: SuccessorRecordPoll,
@@ -68,10 +68,10 @@ impl Membership {
                 for record in stored.epoch_records.values() {
                     chain.add(record.clone());
                 }
-                chain.enter(stored.epoch_state.in_force);
+                chain.enter(stored.epoch_state.epoch_in_force);
                 chain.pending_epoch_record = stored
                     .epoch_state
-                    .pending
+                    .pending_epoch
                     .and_then(|number| chain.epoch_records.get(&number).cloned());
                 Some(chain)
             }
@@ -95,7 +95,7 @@ impl Membership {
             chain,
             foreign_genesis_hash: stored.foreign_genesis_hash,
             is_foreign_genesis_stored: stored.foreign_genesis_hash.is_some(),
-            target_validators,
+            target_validator_count: target_validators,
             epoch_and_head_when_first_seen: (Epoch(0), Height(0)),
             successor_record_poll: SuccessorRecordPoll::default(),
         })
@@ -121,12 +121,14 @@ impl Membership {
     /// chain with owners it is the number of their seats.
     pub fn target_validators(&self) -> usize {
         self.ownership()
-            .map_or(self.target_validators, |ownership| ownership.seats.len())
+            .map_or(self.target_validator_count, |ownership| {
+                ownership.seats.len()
+            })
     }
 
     /// Returns the owners in force; `None` on a chain without owners.
     pub fn ownership(&self) -> Option<&Ownership> {
-        self.chain.as_ref()?.validators.ownership()
+        self.chain.as_ref()?.validators_in_force.ownership()
     }
 
     /// Returns the epoch in force, and the head when this process first saw it in force.
@@ -144,7 +146,7 @@ impl Membership {
     /// Returns whether a key has a seat in the epoch in force, or in a record that may take force.
     pub fn has_or_gets_seat(&self, key: &PublicKey) -> bool {
         self.chain.as_ref().is_some_and(|chain| {
-            chain.validators.contains(key)
+            chain.validators_in_force.contains(key)
                 || chain
                     .upcoming_members()
                     .any(|member| member.public_key == *key)
@@ -153,7 +155,7 @@ impl Membership {
 
     pub(crate) fn set_target(&mut self, target: StoredValidatorTarget, out: &mut EffectCollector) {
         out.persist(StoreWrite::ValidatorTarget(target));
-        self.target_validators = target.requested_validators;
+        self.target_validator_count = target.requested_validators;
     }
 
     pub(crate) fn set_epoch_first_seen(&mut self, epoch: Epoch, head: Height) {
@@ -193,7 +195,7 @@ impl Membership {
     ) {
         out.persist(StoreWrite::Genesis(Box::new(StoredGenesis {
             document: document.value().clone(),
-            hash: (!document.has_alloc()).then(|| document.hash()),
+            full_document_hash: (!document.has_alloc()).then(|| document.hash()),
             genesis_epoch_record: record.clone(),
         })));
         self.chain = Some(TrackedChain::new(document, record));
@@ -207,7 +209,7 @@ impl Membership {
         out: &mut EffectCollector,
     ) {
         let Some(chain) = &mut self.chain else { return };
-        let in_force = chain.validators.epoch();
+        let in_force = chain.validators_in_force.epoch();
         let pending_epoch = |chain: &TrackedChain| {
             chain
                 .pending_epoch_record
@@ -218,7 +220,7 @@ impl Membership {
         match source {
             EpochRecordSource::Planner => {
                 chain.pending_epoch_record = Some(signed.clone());
-                chain.pending_record_signed_at = out.input_time.now;
+                chain.pending_record_signed_at = out.input_time.monotonic_now;
             }
             EpochRecordSource::Recovery(_) => chain.pending_epoch_record = Some(signed.clone()),
             EpochRecordSource::Reported => {
@@ -234,8 +236,8 @@ impl Membership {
 
         let signed = Box::new(signed);
         let epoch = StoredEpochState {
-            in_force,
-            pending: pending_epoch(chain),
+            epoch_in_force: in_force,
+            pending_epoch: pending_epoch(chain),
         };
         out.persist(match source {
             EpochRecordSource::Planner | EpochRecordSource::Reported => {
@@ -270,7 +272,7 @@ impl Membership {
             return;
         };
 
-        signed.signature = signature;
+        signed.authority_signature = signature;
         if !signed.verify(&chain.genesis_document.chain(), authority) {
             return;
         }
@@ -281,17 +283,17 @@ impl Membership {
         // force however late it is signed, because its members have already stored its draft.
         let signing_time = out
             .input_time
-            .now
+            .monotonic_now
             .saturating_sub(chain.pending_record_signed_at);
         if signed.record.kind.is_planned() && signing_time > SIGNATURE_TIMEOUT {
             chain.pending_epoch_record = None;
             out.persist(StoreWrite::Epoch(StoredEpochState {
-                in_force: chain.validators.epoch(),
-                pending: None,
+                epoch_in_force: chain.validators_in_force.epoch(),
+                pending_epoch: None,
             }));
             out.event(&ClusterEvent::EpochVoid { epoch: number });
         } else {
-            chain.pending_record_signed_at = out.input_time.now;
+            chain.pending_record_signed_at = out.input_time.monotonic_now;
             chain.pending_epoch_record = Some(signed);
         }
 
@@ -357,8 +359,8 @@ impl Membership {
 
         let without_pending = |in_force| {
             StoreWrite::Epoch(StoredEpochState {
-                in_force,
-                pending: None,
+                epoch_in_force: in_force,
+                pending_epoch: None,
             })
         };
         match outcome {
@@ -367,7 +369,7 @@ impl Membership {
                 enter_and_announce(chain, epoch, out);
             }
             PendingRecordOutcome::Void(epoch) => {
-                out.persist(without_pending(chain.validators.epoch()));
+                out.persist(without_pending(chain.validators_in_force.epoch()));
                 chain.pending_epoch_record = None;
                 out.push(Effect::NotifyStreams);
                 out.push(Effect::Replan);
@@ -383,7 +385,7 @@ impl Membership {
         let chain = self.chain.as_ref()?;
         self.successor_record_poll
             .try_ask(now)
-            .then_some(&chain.validators)
+            .then_some(&chain.validators_in_force)
     }
 
     /// Counts a validator's report of the record that succeeded its epoch. Once enough validators
@@ -406,8 +408,8 @@ impl Membership {
         out.persist(StoreWrite::LearnedRecord {
             signed: Box::new(signed.clone()),
             epoch: StoredEpochState {
-                in_force,
-                pending: None,
+                epoch_in_force: in_force,
+                pending_epoch: None,
             },
         });
         chain.add(signed);
@@ -434,7 +436,7 @@ pub(crate) enum EpochRecordSource {
 fn enter_and_announce(chain: &mut TrackedChain, epoch: Epoch, out: &mut EffectCollector) {
     chain.enter(epoch);
 
-    let set = &chain.validators;
+    let set = &chain.validators_in_force;
     out.push(Effect::NotifyStreams);
     out.push(Effect::Replan);
     out.event(&ClusterEvent::EpochInForce {

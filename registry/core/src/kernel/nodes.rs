@@ -77,9 +77,11 @@ impl Node {
     pub(crate) fn full_copy_bytes(&self) -> u64 {
         let resources = self
             .last_heartbeat()
-            .and_then(|heartbeat| heartbeat.resources);
+            .and_then(|heartbeat| heartbeat.resource_usage);
         match resources {
-            Some(resources) if self.record.keeps_all_blocks => resources.data_directory_bytes,
+            Some(resources) if self.record.is_designated_full_history_node => {
+                resources.data_directory_bytes
+            }
             _ => self.record.full_history_data_bytes,
         }
     }
@@ -205,7 +207,7 @@ impl RegisteredNodes {
 
         if registered_at.is_some() {
             node.volatile.last_seen_at = registered_at;
-            node.volatile.last_seen_wall_ms = record.registered_ms;
+            node.volatile.last_seen_wall_ms = record.registered_at_ms;
         }
         node.record = record;
     }
@@ -315,7 +317,7 @@ impl RegisteredNodes {
         interval: Duration,
         out: &mut EffectCollector,
     ) {
-        let now = out.input_time.now;
+        let now = out.input_time.monotonic_now;
         let Some(Node { volatile, .. }) = self.nodes.get_mut(label) else {
             return;
         };
@@ -363,33 +365,34 @@ impl RegisteredNodes {
         let Some(Node { volatile, .. }) = self.nodes.get_mut(&heartbeat.node_id) else {
             return;
         };
-        volatile.last_seen_at = Some(at.now);
+        volatile.last_seen_at = Some(at.monotonic_now);
         volatile.last_seen_wall_ms = at.wall_ms;
         volatile.last_reported_head = heartbeat.height;
-        volatile.caught_up_since = is_caught_up.then(|| volatile.caught_up_since.unwrap_or(at.now));
+        volatile.caught_up_since =
+            is_caught_up.then(|| volatile.caught_up_since.unwrap_or(at.monotonic_now));
 
         // A continuing hang keeps its start time. At the first heartbeat of a process, though, any
         // recorded time belongs to an earlier process and is discarded.
         let is_hung = heartbeat
-            .unfit_reason
+            .unfit_to_vote_reason
             .as_ref()
             .is_some_and(|reason| reason.code == HUNG);
         let ongoing_hang_since = volatile
             .hung_since
             .filter(|_| volatile.last_heartbeat.is_some());
-        volatile.hung_since = is_hung.then_some(ongoing_hang_since.unwrap_or(at.now));
+        volatile.hung_since = is_hung.then_some(ongoing_hang_since.unwrap_or(at.monotonic_now));
 
         // Keep the previous disk figures if the heartbeat has none. A node of release 0.5 reports
         // no resources in its first second, and that must not clear the alert about its disk.
         let has_just_exited_on_full_disk = volatile
             .full_disk_exit_at
-            .is_some_and(|exited_at| at.now < exited_at + FULL_DISK_EXIT_TTL);
-        if let Some(resources) = heartbeat.resources
+            .is_some_and(|exited_at| at.monotonic_now < exited_at + FULL_DISK_EXIT_TTL);
+        if let Some(resources) = heartbeat.resource_usage
             && resources.disk_total_bytes > 0
             && !has_just_exited_on_full_disk
         {
             volatile.free_disk_bytes = Some(resources.disk_free_bytes);
-            volatile.disk_id = Some(resources.disk_id).filter(|id| *id != 0);
+            volatile.file_system_id = Some(resources.disk_id).filter(|id| *id != 0);
         }
 
         // The disk forecast skips the time between two heartbeats if the node was fetching data in
@@ -400,14 +403,17 @@ impl RegisteredNodes {
             .map(|(_, previous)| previous);
         let was_fetching = volatile.is_bulk_fetching;
         volatile.is_bulk_fetching = disk::is_fetching(previous_heartbeat, &heartbeat);
-        if let Some(resources) = heartbeat.resources {
+        if let Some(resources) = heartbeat.resource_usage {
             disk_context.has_bulk_fetching_node |= was_fetching || volatile.is_bulk_fetching;
-            volatile
-                .disk_trend
-                .add(at.now, heartbeat.incarnation, resources, disk_context);
+            volatile.disk_trend.add(
+                at.monotonic_now,
+                heartbeat.node_start_count,
+                resources,
+                disk_context,
+            );
         }
 
-        volatile.last_heartbeat = Some((at.now, heartbeat));
+        volatile.last_heartbeat = Some((at.monotonic_now, heartbeat));
     }
 
     /// Records that a node exits because its disk is full. The report does not count as a sign of
@@ -446,8 +452,11 @@ impl RegisteredNodes {
     /// Counts a signed refusal of a second process with this key. Returns whether the rate limit
     /// allows the refusal to be signed.
     pub(crate) fn allow_signed_refusal(&mut self, now: Now, key: &PublicKey) -> bool {
-        self.by_key_mut(key)
-            .is_some_and(|node| node.volatile.refusal_rate_limit.try_take(now))
+        self.by_key_mut(key).is_some_and(|node| {
+            node.volatile
+                .duplicate_process_refusal_rate_limit
+                .try_take(now)
+        })
     }
 
     /// Sets the number of a node's open control stream. The number 0 means that none is open.
@@ -500,7 +509,7 @@ pub struct VolatileNodeState {
     /// The last reported free space on the node's disk. It is kept when the node's process exits.
     pub free_disk_bytes: Option<u64>,
     /// Identifies the file system to which `free_disk_bytes` refers.
-    pub(crate) disk_id: Option<u32>,
+    pub(crate) file_system_id: Option<u32>,
     /// When the node last reported that it exits because its disk is full.
     pub(crate) full_disk_exit_at: Option<Now>,
     /// The node's latest restarts.
@@ -510,7 +519,7 @@ pub struct VolatileNodeState {
     /// The rate limit on the node's requests.
     pub request_rate_limit: TokenBucket,
     /// The rate limit on signed refusals of other processes that use the node's key.
-    pub refusal_rate_limit: TokenBucket,
+    pub duplicate_process_refusal_rate_limit: TokenBucket,
     /// The number of the node's newest control stream; 0 when none is open.
     pub control_stream_number: u64,
     /// Since when the node's heartbeats show that it has caught up.
@@ -532,17 +541,17 @@ impl VolatileNodeState {
         Self {
             last_seen_at: registered_at,
             has_exited_since_contact: false,
-            last_seen_wall_ms: registered_at.map_or(0, |_| record.registered_ms),
+            last_seen_wall_ms: registered_at.map_or(0, |_| record.registered_at_ms),
             hung_since: None,
             free_disk_bytes: None,
-            disk_id: None,
+            file_system_id: None,
             full_disk_exit_at: None,
             restarts: RestartStreak::default(),
             highest_request_counter: record.last_registration_counter,
             last_heartbeat: None,
             last_reported_head: Height(0),
             request_rate_limit: TokenBucket::for_known_key(),
-            refusal_rate_limit: TokenBucket::for_known_key(),
+            duplicate_process_refusal_rate_limit: TokenBucket::for_known_key(),
             control_stream_number: 0,
             caught_up_since: None,
             disk_trend: DiskTrend::restored(record.disk_growth),

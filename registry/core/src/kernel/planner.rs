@@ -82,7 +82,7 @@ const INHIBITOR_RECHECK_INTERVAL: Now = Now::from_secs(1);
 pub(crate) struct PlanContext<'a> {
     pub(crate) desired: &'a DesiredCluster,
     pub(crate) observed: &'a ObservedCluster,
-    pub(crate) permits: &'a OperationPermits,
+    pub(crate) operation_permits: &'a OperationPermits,
     pub(crate) planned_restart: Option<PlannedInstanceRestart<'a>>,
     pub(crate) now: Now,
 }
@@ -106,7 +106,7 @@ impl PlanContext<'_> {
     /// Returns whether an operation is permitted. If an inhibitor that ends by itself refuses the
     /// operation, schedules another plan for the time at which it may have ended.
     pub(crate) fn check_permit(self, operation: AutomaticOperation, plan: &mut Plan) -> bool {
-        let Some(inhibitor) = self.permits.refusal(operation) else {
+        let Some(inhibitor) = self.operation_permits.refusal(operation) else {
             return true;
         };
 
@@ -129,16 +129,16 @@ pub(crate) fn form_genesis(view: PlanContext<'_>, formation: &GenesisFormation, 
     if !view.observed.runtime_starts_nodes {
         return;
     }
-    if view.now < formation.start_not_before {
-        plan.replan_by(formation.start_not_before);
+    if view.now < formation.start_instances_not_before {
+        plan.replan_by(formation.start_instances_not_before);
         return;
     }
 
     start_missing_instances(view, plan);
 
     let nodes_to_spawn = formation
-        .missing_nodes
-        .saturating_sub(formation.unregistered_instances);
+        .missing_node_count
+        .saturating_sub(formation.unregistered_instance_count);
     for _ in 0..nodes_to_spawn {
         plan.actions.push(PlanAction::Spawn {
             why: SpawnReason::Genesis,
@@ -149,11 +149,11 @@ pub(crate) fn form_genesis(view: PlanContext<'_>, formation: &GenesisFormation, 
 /// Restarts nodes that are down or hung, stops those that have left, and changes the validators.
 pub(crate) fn heal(view: PlanContext<'_>, plan: &mut Plan) {
     sim_assert!(
-        !view.desired.is_shut_down && view.permits.fence().is_none(),
+        !view.desired.is_shut_down && view.operation_permits.fence().is_none(),
         "the registry is neither shut down nor fenced"
     );
 
-    for inhibitor in view.permits.inhibitors() {
+    for inhibitor in view.operation_permits.inhibitors() {
         if let Inhibitor::Contact {
             validators_heard_from: have,
             required_validators: needed,
@@ -172,7 +172,7 @@ pub(crate) fn heal(view: PlanContext<'_>, plan: &mut Plan) {
     for node in &view.observed.operator_removed_nodes {
         plan.actions.push(PlanAction::Dismiss(node.clone()));
     }
-    for node in &view.observed.nodes_serving_history {
+    for node in &view.observed.removed_nodes_serving_history {
         plan.wait_reasons
             .push(PlanWaitReason::History { node: node.clone() });
         plan.replan_by(view.now + REPORT_RECHECK_INTERVAL);
@@ -207,7 +207,7 @@ pub(crate) fn start_missing_instances(view: PlanContext<'_>, plan: &mut Plan) {
 
     for instance in instances_to_start {
         let label = instance.label.clone();
-        match instance.backoff_until {
+        match instance.start_backoff_until {
             Some(backoff_until) if view.now < backoff_until => {
                 plan.replan_by(backoff_until);
                 plan.wait_reasons
@@ -236,7 +236,7 @@ fn should_start(view: PlanContext<'_>, instance: &ObservedInstance) -> bool {
         restart.has_failed_since_restart && *restart.instance == instance.label
     });
 
-    view.permits.allows(operation) && !is_abandoned && !has_failed_planned_restart
+    view.operation_permits.allows(operation) && !is_abandoned && !has_failed_planned_restart
 }
 
 /// Stops the instances that have been hung for too long, so that a later plan starts them again.
@@ -253,7 +253,7 @@ fn stop_hung_instances(view: PlanContext<'_>, plan: &mut Plan) {
             continue;
         };
 
-        let stop_at = hung_since + 2 * view.observed.rules.timings.unhealthy_after;
+        let stop_at = hung_since + 2 * view.observed.rules.timings.unhealthy_after_silence;
         if view.now < stop_at {
             plan.replan_by(stop_at);
         } else {
@@ -385,7 +385,7 @@ fn reconcile_validators(view: PlanContext<'_>, plan: &mut Plan) {
         return;
     }
 
-    if let Some(pending) = &observed.pending_change {
+    if let Some(pending) = &observed.pending_epoch_change {
         let epoch = pending.epoch;
         plan.wait_reasons.push(PlanWaitReason::Record {
             pending_record_epoch: epoch,
@@ -394,7 +394,7 @@ fn reconcile_validators(view: PlanContext<'_>, plan: &mut Plan) {
 
     // A signed change gets time to be finalised before another replaces it (rules 5 and 6). During
     // a planned restart, only a failure justifies a change (rule 14).
-    if let Some(pending) = &observed.pending_change
+    if let Some(pending) = &observed.pending_epoch_change
         && now < pending.may_be_superseded_at
     {
         plan.replan_by(pending.may_be_superseded_at);
@@ -486,7 +486,7 @@ fn spawn_missing_candidates(
     } = view;
 
     for candidate in observed.candidates.iter().take(newcomers_needed) {
-        if let CandidateStage::NotReady(why) = &candidate.stage {
+        if let CandidateStage::NotReady(why) = &candidate.readiness_stage {
             plan.wait_reasons.push(PlanWaitReason::Candidate {
                 node: candidate.label.clone(),
                 why: why.clone(),
@@ -524,7 +524,7 @@ fn spawn_missing_candidates(
     if room < missing {
         plan.wait_reasons.push(PlanWaitReason::NodeLimit {
             nodes_still_needed: missing,
-            live_nodes: observed.living_node_count,
+            live_nodes: observed.living_non_observer_count,
             max_nodes: observed.rules.max_validators,
         });
     }
@@ -705,7 +705,7 @@ fn first_ready_candidate(observed: &ObservedCluster) -> Option<(&Candidate, &Mem
 
 /// Returns the member that a candidate would become, if it can take a seat now.
 pub(crate) fn ready_member(candidate: &Candidate) -> Option<&Member> {
-    match candidate.stage {
+    match candidate.readiness_stage {
         CandidateStage::Ready => candidate.member.as_ref(),
         CandidateStage::NotReady(_) => None,
     }
@@ -720,7 +720,7 @@ pub(crate) fn propose(
     plan: &mut Plan,
 ) {
     let is_already_signed = observed
-        .pending_change
+        .pending_epoch_change
         .as_ref()
         .is_some_and(|pending| pending.members == members);
     if is_already_signed {
@@ -825,7 +825,7 @@ pub fn check_departure(observed: &ObservedCluster, label: &NodeId) -> Result<(),
 /// Removes the instances that a registry created, and whose nodes have failed or left.
 pub(crate) fn remove_unwanted_instances(view: PlanContext<'_>, plan: &mut Plan) {
     sim_assert!(
-        view.permits.allows(AutomaticOperation::Remove),
+        view.operation_permits.allows(AutomaticOperation::Remove),
         "removals are permitted"
     );
 
@@ -834,7 +834,7 @@ pub(crate) fn remove_unwanted_instances(view: PlanContext<'_>, plan: &mut Plan) 
             instance.created_by == InstanceOrigin::Registry || mutant!(GivenRemoved);
         let serves_history = view
             .observed
-            .nodes_serving_history
+            .removed_nodes_serving_history
             .contains(&instance.label);
         if !is_ours_to_remove || serves_history {
             continue;
@@ -876,7 +876,7 @@ fn decide_removal(
     // A stopped node is removed once it has no seat and no change of the validators is pending.
     match desired_state {
         DesiredNodeState::Stopped(stop)
-            if !instance.has_or_gets_seat && observed.pending_change.is_none() =>
+            if !instance.has_or_gets_seat && observed.pending_epoch_change.is_none() =>
         {
             Some(RemovalReason::Stopped(stop))
         }
@@ -892,7 +892,7 @@ pub(crate) fn remove_surplus_candidates(view: PlanContext<'_>, plan: &mut Plan) 
     }
 
     for candidate in &view.observed.candidates {
-        let Some((label, InstanceOrigin::Registry)) = &candidate.instance else {
+        let Some((label, InstanceOrigin::Registry)) = &candidate.instance_label_and_origin else {
             continue;
         };
         let Some(surplus_since) = candidate.not_needed_since else {
@@ -916,7 +916,10 @@ pub(crate) fn remove_surplus_candidates(view: PlanContext<'_>, plan: &mut Plan) 
 
 /// Returns whether a signed record, or one that this plan proposes, gives a candidate a seat.
 fn is_getting_seat(observed: &ObservedCluster, plan: &Plan, candidate: &Candidate) -> bool {
-    let instance_label = candidate.instance.as_ref().map(|(label, _)| label);
+    let instance_label = candidate
+        .instance_label_and_origin
+        .as_ref()
+        .map(|(label, _)| label);
     let is_in_signed_record = observed
         .instances
         .iter()
@@ -967,7 +970,7 @@ pub fn surplus_candidates(desired: &DesiredCluster, observed: &ObservedCluster) 
     observed
         .candidates
         .iter()
-        .skip(newcomers_needed + observed.rules.spare_nodes)
+        .skip(newcomers_needed + observed.rules.spare_node_count)
         .filter(|candidate| !is_endorsed(candidate))
         .map(|candidate| candidate.label.clone())
         .collect()

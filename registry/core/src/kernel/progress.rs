@@ -35,7 +35,7 @@ pub(crate) struct HeadReports {
     /// The interval between heartbeats, which bounds the age of a newly reported block.
     pub(crate) heartbeat_interval: Duration,
     /// The age of the head from which the chain counts as halted.
-    pub(crate) halt_threshold: Duration,
+    pub(crate) halt_head_age_threshold: Duration,
 }
 
 /// The highest block that was reported, its age, and whether the chain counts as halted.
@@ -134,8 +134,11 @@ impl ChainProgress {
 
     /// Updates the head and its age from the current reports, and logs the start or end of a halt.
     pub(crate) fn review(&mut self, reports: &HeadReports, out: &mut EffectCollector) {
-        let since_last_review = out.input_time.now.saturating_sub(self.last_halt_check_at);
-        self.last_halt_check_at = out.input_time.now;
+        let since_last_review = out
+            .input_time
+            .monotonic_now
+            .saturating_sub(self.last_halt_check_at);
+        self.last_halt_check_at = out.input_time.monotonic_now;
         if self.has_initial_quorum_reported && since_last_review <= MAX_REVIEW_GAP {
             self.head_age += since_last_review;
         }
@@ -159,7 +162,7 @@ impl ChainProgress {
             self.advance_head(reports, out);
         }
 
-        if !self.is_halted && self.head_age >= reports.halt_threshold {
+        if !self.is_halted && self.head_age >= reports.halt_head_age_threshold {
             self.is_halted = true;
             out.event(&ClusterEvent::BlocksStopped {
                 epoch: self.epoch,
@@ -178,7 +181,7 @@ impl ChainProgress {
         // decided before the halt started.
         let is_recently_decided = reports
             .last_commit_age
-            .is_some_and(|age| age < reports.halt_threshold);
+            .is_some_and(|age| age < reports.halt_head_age_threshold);
         if self.is_halted && is_recently_decided {
             self.is_halted = false;
             self.halts_logged_below_height = Some(reports.head);

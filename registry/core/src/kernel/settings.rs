@@ -13,36 +13,36 @@ pub struct CoreSettings {
     /// The limits, timings and policies by which the core decides.
     pub rules: ClusterRules,
     /// The template from which this registry forms a genesis.
-    pub genesis: GenesisTemplate,
+    pub genesis_template: GenesisTemplate,
     /// Signs with the authority key.
-    pub authority: AuthoritySigner,
+    pub authority_signer: AuthoritySigner,
     /// The appointment of the authority key; `None` if the genesis names that key.
-    pub appointment: Option<Box<Appointment>>,
+    pub authority_appointment: Option<Box<Appointment>>,
 }
 
 impl CoreSettings {
     /// Signs the notice that a node's process is refused, or must not vote.
     pub(crate) fn refusal_proof(&self, notice: &[u8]) -> Box<SignedStopOrNoVoteOrder> {
         Box::new(SignedStopOrNoVoteOrder {
-            signature: self.authority.sign(notice),
-            appointment: self.appointment.clone(),
+            signature: self.authority_signer.sign(notice),
+            signer_appointment: self.authority_appointment.clone(),
         })
     }
 
     /// Returns whether a chain that this registry forms uses the short form of signed messages,
     /// provided that its validators support it. With an external signer that is the default.
     pub(crate) fn genesis_prefers_short_signatures(&self) -> bool {
-        let has_external_signer = matches!(self.authority, AuthoritySigner::Outside(_));
-        self.genesis
+        let has_external_signer = matches!(self.authority_signer, AuthoritySigner::Outside(_));
+        self.genesis_template
             .short_signatures()
             .unwrap_or(has_external_signer)
     }
 
     /// Signs a record. `message` is the encoding of the record in the form that its chain requires.
     pub(super) fn sign(&self, message: &[u8], record: EpochRecord) -> SignedRecord {
-        let signature = self.authority.sign(message);
+        let signature = self.authority_signer.sign(message);
         SignedRecord {
-            appointment: self.appointment.clone(),
+            authority_appointment: self.authority_appointment.clone(),
             ..record.with_signature(signature)
         }
     }

@@ -61,6 +61,6 @@ pub(crate) fn longest_message_bytes(state: &KernelState) -> Option<usize> {
         peers: discovery::peers(state),
     };
     let peer_list = SignedDirective::unsigned(0, PublicKey([0; 32]), 0, peers);
-    let recovery_message_bytes = max_recovery_message_bytes(chain.validators.len());
+    let recovery_message_bytes = max_recovery_message_bytes(chain.validators_in_force.len());
     Some(recovery_message_bytes.max(peer_list.sign_bytes().len()))
 }

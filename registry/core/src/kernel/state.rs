@@ -48,17 +48,17 @@ pub struct KernelState {
     /// Registered nodes.
     pub nodes: RegisteredNodes,
     /// Tokens that admit nodes.
-    pub tokens: AdmissionTokens,
+    pub admission_tokens: AdmissionTokens,
     /// The chain and its validator set.
     pub membership: Membership,
     /// Managed nodes.
-    pub fleet: Fleet,
+    pub managed_nodes: Fleet,
     /// How validators behave in consensus.
     pub validator_conduct: ValidatorConduct,
     /// The limits, timings and policies from the settings.
     pub rules: ClusterRules,
     /// What the features ask of the kernel.
-    pub(crate) feature_requests: FeaturePlannerRequests,
+    pub(crate) planner_requests_from_features: FeaturePlannerRequests,
     /// The disruption budget, which limits how many validators Kubernetes may evict at once.
     pub(crate) disruption_budget_tracker: DisruptionTracker,
     /// Commit certificates that prove how far the chain has come.
@@ -90,9 +90,9 @@ impl KernelState {
         Ok(Self {
             membership: Membership::restored(&stored, rules)?,
             validator_conduct: ValidatorConduct::restored(&stored, wall_ms),
-            fleet: Fleet::restored(&stored, rules),
+            managed_nodes: Fleet::restored(&stored, rules),
             nodes: RegisteredNodes::restored(stored.nodes.into_values()),
-            tokens: AdmissionTokens::restored(stored.join_token, stored.validator_tokens),
+            admission_tokens: AdmissionTokens::restored(stored.join_token, stored.validator_tokens),
             chain_progress: ChainProgress::new(stored.genesis.is_some()),
             epoch_certificates: EpochCertificates::restored(
                 stored.highest_certificate,
@@ -106,7 +106,7 @@ impl KernelState {
             genesis_validator_keys: Vec::new(),
             authority_generation: 0,
             rules: rules.clone(),
-            feature_requests: FeaturePlannerRequests::default(),
+            planner_requests_from_features: FeaturePlannerRequests::default(),
             disruption_budget_tracker: DisruptionTracker::default(),
             recovery_in_progress: None,
             store_provenance: stored.ballot_state.store_provenance,
@@ -121,13 +121,13 @@ impl KernelState {
 
     /// Returns the bytes that the settings allow for a node's data, if the node is managed.
     pub(crate) fn disk_limit(&self, record: &NodeRecord) -> Option<u64> {
-        self.fleet.managed_of(record)?;
+        self.managed_nodes.managed_of(record)?;
         self.rules.max_data_bytes_per_node
     }
 
     /// Returns whether a report is recent enough for its sender to count as alive.
     pub(crate) fn is_recent_report(&self, received_at: Now, now: Now) -> bool {
-        now.saturating_sub(received_at) < self.rules.timings.unhealthy_after
+        now.saturating_sub(received_at) < self.rules.timings.unhealthy_after_silence
     }
 
     /// Returns the highest height that at least one honest validator has reached, according to
@@ -138,7 +138,7 @@ impl KernelState {
         let Some(chain) = self.membership.chain() else {
             return Height::default();
         };
-        let validators = &chain.validators;
+        let validators = &chain.validators_in_force;
 
         let mut heights: Vec<Height> = validators
             .members()
@@ -209,11 +209,11 @@ impl KernelState {
     /// They follow from the epoch records. If the store lacks older records, it prefers a schedule
     /// that so many validators report that one of them must be honest.
     pub(crate) fn params(&self, chain: &TrackedChain) -> ParamsSchedule {
-        if chain.has_all_records {
+        if chain.has_records_since_genesis {
             return chain.params;
         }
 
-        let validators = &chain.validators;
+        let validators = &chain.validators_in_force;
         let reported_schedules = validators
             .members()
             .iter()
@@ -236,7 +236,7 @@ impl KernelState {
     /// Returns the version of parameter records that a node must support to follow the chain, once
     /// every signed record is in force.
     pub(crate) fn params_version(&self, chain: &TrackedChain) -> u32 {
-        let genesis_release = chain.genesis_document.axolotl().oldest_release;
+        let genesis_release = chain.genesis_document.axolotl().oldest_allowed_release;
         let mut version = chain
             .highest_params_record_version
             .max(genesis_release.map_or(0, OldestRelease::params_version));
@@ -245,7 +245,7 @@ impl KernelState {
         let params = self.params(chain);
         if params != chain.params {
             version = version
-                .max(params.in_force.version())
+                .max(params.params_before_scheduled_change.version())
                 .max(params.newest().version());
         }
 
@@ -273,7 +273,7 @@ impl KernelState {
         }
 
         chain
-            .validators
+            .validators_in_force
             .members()
             .iter()
             .filter_map(|member| self.nodes.by_key(&member.public_key))
@@ -307,7 +307,7 @@ impl KernelState {
         };
 
         let mut members = chain
-            .validators
+            .validators_in_force
             .members()
             .iter()
             .chain(chain.upcoming_members());
@@ -335,7 +335,7 @@ impl KernelState {
             return false;
         }
 
-        match record.approval {
+        match record.seat_approval {
             SeatApproval::Revoked => false,
             SeatApproval::Approved => true,
             SeatApproval::Undecided => self.is_implicitly_approved(record),
@@ -348,7 +348,7 @@ impl KernelState {
         let is_managed = record
             .instance_label
             .as_ref()
-            .is_some_and(|instance| self.fleet.managed().contains_key(instance));
+            .is_some_and(|instance| self.managed_nodes.managed().contains_key(instance));
         if is_managed
             || self.rules.approved_validator_keys.contains(key)
             || self.is_endorsed(&record.as_member())
@@ -379,7 +379,7 @@ impl KernelState {
     /// Returns the number of validators in a genesis that this registry forms.
     pub(crate) fn genesis_size(&self) -> usize {
         if self.genesis_validator_keys.is_empty() {
-            self.rules.genesis_nodes
+            self.rules.genesis_node_count
         } else {
             self.genesis_validator_keys.len()
         }
@@ -393,7 +393,7 @@ impl KernelState {
             .values()
             .map(|node| node.record.node_number);
         let managed_numbers = self
-            .fleet
+            .managed_nodes
             .managed()
             .values()
             .map(|managed| managed.record.node_number);
@@ -402,13 +402,13 @@ impl KernelState {
         if mutant!(NumberReused) {
             highest_on_record
         } else {
-            highest_on_record.max(self.fleet.highest_reserved_number())
+            highest_on_record.max(self.managed_nodes.highest_reserved_number())
         }
     }
 
     /// Returns what is known about whether a node's process runs.
     fn runtime_status(&self, record: &NodeRecord) -> ProcessStatus {
-        if let Some(managed) = self.fleet.managed_of(record) {
+        if let Some(managed) = self.managed_nodes.managed_of(record) {
             return managed.runtime_fact();
         }
 
@@ -443,14 +443,14 @@ impl KernelState {
         }
 
         let is_removed = record.requested_departure == Some(DepartureKind::Delete);
-        match self.fleet.managed_of(record) {
+        match self.managed_nodes.managed_of(record) {
             // A node that the registry created stays visible until its removal is complete, which
             // deletes its record. So only a node that another tool created needs hiding here.
             Some(managed) => is_removed && managed.record.created_by == InstanceOrigin::External,
             None => {
                 is_removed
                     || self.has_lost_admission(record)
-                    || record.approval == SeatApproval::Revoked
+                    || record.seat_approval == SeatApproval::Revoked
                     || self.has_trusted_successor(record)
             }
         }
@@ -471,8 +471,12 @@ impl KernelState {
         }
 
         // Disks on different machines can have the same ID, so compare the zone or host too.
-        let disk_of =
-            |node: &Node| Some((node.volatile.disk_id?, self.failure_domain(&node.record)));
+        let disk_of = |node: &Node| {
+            Some((
+                node.volatile.file_system_id?,
+                self.failure_domain(&node.record),
+            ))
+        };
         self.nodes
             .all()
             .values()
@@ -490,16 +494,16 @@ impl KernelState {
     pub(crate) fn is_expected_back(&self, node: &Node) -> bool {
         let record = &node.record;
         let is_being_removed = self
-            .fleet
+            .managed_nodes
             .managed_of(record)
             .is_some_and(|managed| managed.record.removal_reason.is_some());
         let is_retired = is_being_removed
             || record.requested_departure.is_some()
             || record.superseded_by.is_some()
-            || record.approval == SeatApproval::Revoked;
+            || record.seat_approval == SeatApproval::Revoked;
 
         let is_fit = node.last_heartbeat().is_none_or(|heartbeat| {
-            heartbeat.unfit_reason.is_none() && !heartbeat.is_data_directory_lost
+            heartbeat.unfit_to_vote_reason.is_none() && !heartbeat.is_data_directory_lost
         });
         let has_equivocated = self
             .validator_conduct
@@ -511,7 +515,7 @@ impl KernelState {
 
     /// Returns whether a node may be down because its zone is cordoned for maintenance.
     pub(crate) fn is_cordoned(&self, label: &NodeId) -> bool {
-        let cordon = self.feature_requests.zone_cordon.as_ref();
+        let cordon = self.planner_requests_from_features.zone_cordon.as_ref();
         let is_in_cordon = cordon.is_some_and(|cordon| cordon.nodes.contains(label));
         if !is_in_cordon {
             return false;
@@ -523,10 +527,10 @@ impl KernelState {
 
     /// Returns whether a node may be down because of a planned restart.
     pub(crate) fn is_in_planned_restart(&self, record: &NodeRecord, now: Now) -> bool {
-        self.fleet
+        self.managed_nodes
             .managed_of(record)
             .and_then(|managed| {
-                self.feature_requests
+                self.planner_requests_from_features
                     .restart_grace_until(&managed.record.label)
             })
             .is_some_and(|until| now < until)
@@ -541,8 +545,8 @@ impl KernelState {
             liveness::judge(
                 evidence,
                 now,
-                self.rules.timings.unhealthy_after,
-                self.rules.timings.peer_report_ttl,
+                self.rules.timings.unhealthy_after_silence,
+                self.rules.timings.peer_reachability_report_ttl,
             )
         };
         let mut verdicts = BTreeMap::new();
@@ -556,7 +560,7 @@ impl KernelState {
                 is_hung: node.is_hung(),
                 is_syncing: node
                     .last_heartbeat()
-                    .is_some_and(|heartbeat| heartbeat.syncing),
+                    .is_some_and(|heartbeat| heartbeat.is_syncing),
                 last_reached_by_peer_at: last_reached.get(&node.record.public_key).copied(),
             });
 
@@ -568,7 +572,7 @@ impl KernelState {
             verdicts.insert(label.clone(), verdict);
         }
 
-        for (label, managed) in self.fleet.managed() {
+        for (label, managed) in self.managed_nodes.managed() {
             let has_registered =
                 self.nodes.node_run_by(label).is_some() || self.nodes.all().contains_key(label);
             if has_registered {
@@ -596,7 +600,7 @@ impl KernelState {
         if let Some(zone) = self.zone_of(record) {
             return Some(zone.clone());
         }
-        if self.fleet.runs_nodes() || record.instance_label.is_some() {
+        if self.managed_nodes.runs_nodes() || record.instance_label.is_some() {
             return None;
         }
 
@@ -611,7 +615,7 @@ impl KernelState {
 
     /// Returns the zone of a node: the one that its runtime reports, or else the one it registered.
     pub fn zone_of<'a>(&'a self, record: &'a NodeRecord) -> Option<&'a Zone> {
-        let managed = self.fleet.managed_of(record);
+        let managed = self.managed_nodes.managed_of(record);
         managed.and_then(ManagedNode::zone).or(record.zone.as_ref())
     }
 }

@@ -128,7 +128,7 @@ proptest! {
         history in events(10),
     ) {
         let mut world = World::new(n, 10, given);
-        world.rules.spare_nodes = spares;
+        world.rules.spare_node_count = spares;
         for event in &history {
             happen(&mut world, event)?;
         }
@@ -264,7 +264,7 @@ fn without_a_quorum_replacements_are_spawned_but_no_change_is_signed() {
 fn no_change_is_proposed_unless_a_quorum_of_validators_was_seen_recently() {
     let mut world = World::new(4, 10, true);
     happen(&mut world, &Event::Stop(3)).unwrap();
-    while !matches!(world.observe().observed_cluster.candidates.first(), Some(one) if one.stage == CandidateStage::Ready)
+    while !matches!(world.observe().observed_cluster.candidates.first(), Some(one) if one.readiness_stage == CandidateStage::Ready)
     {
         world.pass().unwrap();
         world.elapse();
@@ -302,9 +302,9 @@ fn an_upgrade_does_not_restart_a_briefly_lagging_validator_that_the_quorum_needs
             why: NodeStateReason::Syncing,
             reevaluate_at: None,
         };
-        observed.rollout = Some(Rollout {
+        observed.upgrade_rollout = Some(Rollout {
             nodes_to_revive: Vec::new(),
-            is_revival_unproven: false,
+            awaits_block_after_revival: false,
             failed_revived_node: None,
             phase: UpgradePhase::Upgrading,
             may_stop_chain: false,

@@ -10,13 +10,14 @@ use serde::Serialize;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct AdminCall {
     /// The name of the admin token, or `local` on a control socket.
-    pub actor: String,
+    #[serde(rename = "actor")]
+    pub caller_name: String,
     /// The Unix user ID of the caller, if the call came over a control socket.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub uid: Option<u32>,
+    #[serde(rename = "uid", skip_serializing_if = "Option::is_none")]
+    pub caller_uid: Option<u32>,
     /// The peer of the connection, if the call came over the network.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub address: Option<IpAddr>,
+    #[serde(rename = "address", skip_serializing_if = "Option::is_none")]
+    pub peer_address: Option<IpAddr>,
     /// The client for which the peer, such as a standby replica or a proxy, claims to forward the
     /// call. The claim is not verified.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -40,16 +41,17 @@ pub struct AdminCall {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CallOutcome {
     /// The HTTP status.
-    pub status: u16,
+    #[serde(rename = "status")]
+    pub http_status: u16,
     /// The code of the error.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub error: Option<String>,
+    #[serde(rename = "error", skip_serializing_if = "Option::is_none")]
+    pub error_code: Option<String>,
 }
 
 impl fmt::Display for AdminCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.actor)?;
-        if let Some(uid) = self.uid {
+        f.write_str(&self.caller_name)?;
+        if let Some(uid) = self.caller_uid {
             write!(f, " (uid {uid})")?;
         }
         write!(f, " requested {} {}", self.method, self.path)?;
@@ -57,13 +59,17 @@ impl fmt::Display for AdminCall {
             write!(f, "?{query}")?;
         }
 
-        match (self.address, self.forwarded_for) {
+        match (self.peer_address, self.forwarded_for) {
             (Some(peer), Some(client)) => write!(f, " from {client} through {peer}")?,
             (Some(peer), None) => write!(f, " from {peer}")?,
             (None, _) => {}
         }
 
-        if let Some(CallOutcome { status, error }) = &self.outcome {
+        if let Some(CallOutcome {
+            http_status: status,
+            error_code: error,
+        }) = &self.outcome
+        {
             write!(f, ": {status} {}", error.as_deref().unwrap_or("accepted"))?;
         }
         Ok(())
@@ -75,17 +81,17 @@ impl fmt::Display for AdminCall {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AuditKey {
     /// The ID of the event.
-    pub id: u64,
+    pub event_id: u64,
     /// The time of the event.
-    pub time: String,
+    pub event_time: String,
 }
 
 impl AuditKey {
     /// Returns the key of an entry.
     pub fn of(event: &Event) -> Self {
         Self {
-            id: event.id,
-            time: event.time.clone(),
+            event_id: event.id,
+            event_time: event.time.clone(),
         }
     }
 }
@@ -94,9 +100,9 @@ impl AuditKey {
 #[derive(Clone, Debug, PartialEq)]
 pub struct AuditTrailChange {
     /// Entries that are new, or replace those with their keys.
-    pub written: Vec<Event>,
+    pub written_entries: Vec<Event>,
     /// Entries that have expired, or are beyond their actor's quota.
-    pub removed: Vec<AuditKey>,
+    pub removed_keys: Vec<AuditKey>,
     /// Whether the archive should get a new backup of the registry for this change alone.
-    pub needs_backup: bool,
+    pub needs_registry_backup: bool,
 }

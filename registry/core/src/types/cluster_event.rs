@@ -486,7 +486,7 @@ impl ClusterEvent {
     /// Returns who made the call, if the event is an administrative one.
     pub fn actor(&self) -> Option<&str> {
         match self {
-            Self::AdminCall(call) => Some(&call.actor),
+            Self::AdminCall(call) => Some(&call.caller_name),
             _ => None,
         }
     }

@@ -11,7 +11,7 @@ use crate::Now;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClockReadings {
     /// Time since the start of this process, on the monotonic clock.
-    pub now: Now,
+    pub monotonic_now: Now,
     /// Wall clock, milliseconds since 1970.
     pub wall_ms: u64,
 }

@@ -21,9 +21,11 @@ pub const EXTRA_ENDORSEMENTS: usize = 16;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Endorsements {
     /// The endorsement of each node, by the node's key. Only one owner can endorse a node.
-    pub endorsed: BTreeMap<PublicKey, Endorsement>,
+    #[serde(rename = "endorsed")]
+    pub endorsement_by_node_key: BTreeMap<PublicKey, Endorsement>,
     /// The revocations, in the order of their arrival.
-    pub revoked: Vec<Revocation>,
+    #[serde(rename = "revoked")]
+    pub revocations: Vec<Revocation>,
 }
 
 impl Endorsements {
@@ -40,7 +42,7 @@ impl Endorsements {
         &'a self,
         owner: &'a Owner,
     ) -> impl Iterator<Item = &'a Revocation> {
-        self.revoked.iter().filter(|revocation| {
+        self.revocations.iter().filter(|revocation| {
             revocation.owner_key == owner.key && !owner.has_revoked(&revocation.node_key)
         })
     }
@@ -51,10 +53,10 @@ impl Endorsements {
         ownership: &'a Ownership,
         node: &Member,
     ) -> Option<&'a Owner> {
-        let endorsement = self.endorsed.get(&node.public_key)?;
+        let endorsement = self.endorsement_by_node_key.get(&node.public_key)?;
         let owner = ownership.owner_with_key(&endorsement.owner_key)?;
         let is_valid =
-            endorsement.volume == node.volume_id && !self.is_revoked(owner, &node.public_key);
+            endorsement.volume_id == node.volume_id && !self.is_revoked(owner, &node.public_key);
         is_valid.then_some(owner)
     }
 
@@ -62,7 +64,7 @@ impl Endorsements {
     /// endorsement the tenure is [`SeatEntitlement::Held`], which validators refuse for a new
     /// holder.
     pub(crate) fn tenure(&self, node: &Member) -> SeatEntitlement {
-        match self.endorsed.get(&node.public_key) {
+        match self.endorsement_by_node_key.get(&node.public_key) {
             Some(endorsement) => SeatEntitlement::Endorsed(endorsement.signature),
             None => SeatEntitlement::Held,
         }

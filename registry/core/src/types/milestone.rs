@@ -249,7 +249,8 @@ impl fmt::Display for RecoveryBallotReason {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RecoveryQuorumCounts {
     /// The epoch to be replaced.
-    pub epoch: Epoch,
+    #[serde(rename = "epoch")]
+    pub replaced_epoch: Epoch,
     /// Number of validators in that epoch.
     #[serde(rename = "validators")]
     pub old_validators: usize,
@@ -276,7 +277,7 @@ pub struct RecoveryQuorumCounts {
 impl fmt::Display for RecoveryQuorumCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
-            epoch,
+            replaced_epoch: epoch,
             old_validators: validators,
             old_quorum: quorum,
             survivors,

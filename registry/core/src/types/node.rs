@@ -65,16 +65,16 @@ impl NodeRecord {
             software_version: String::new(),
             zone: None,
             supported_versions: SupportedVersions::default(),
-            registered_ms: 0,
+            registered_at_ms: 0,
             superseded_by: None,
             // Assume an instance with the same label. The node's registration corrects this.
             instance_label: Some(member.node_id.clone()),
-            approval: SeatApproval::Undecided,
+            seat_approval: SeatApproval::Undecided,
             requested_departure: None,
             requested_label: None,
             admitted_by_endorsement: false,
             is_archive_node: false,
-            keeps_all_blocks: false,
+            is_designated_full_history_node: false,
             full_history_data_bytes: 0,
             disk_growth: None,
         }
@@ -168,7 +168,8 @@ pub struct NodeRecord {
     #[serde(rename = "versions", default)]
     pub supported_versions: SupportedVersions,
     /// Time of the registration, in milliseconds since 1970.
-    pub registered_ms: u64,
+    #[serde(rename = "registered_ms")]
+    pub registered_at_ms: u64,
     /// The label of the key that superseded this one, if there is one.
     pub superseded_by: Option<NodeId>,
     /// Label of the runtime's instance that runs the node, as proved by that instance's token. It
@@ -177,7 +178,7 @@ pub struct NodeRecord {
     pub instance_label: Option<NodeId>,
     /// The operator's decision on whether the node may become a validator.
     #[serde(default, rename = "standing")]
-    pub approval: SeatApproval,
+    pub seat_approval: SeatApproval,
     /// Whether the node was admitted by an owner's endorsement rather than by a token.
     #[serde(
         rename = "needs_endorsement",
@@ -198,7 +199,7 @@ pub struct NodeRecord {
     /// Whether the node is designated to keep every block. Only the node's own report shows that it
     /// has promised to do so.
     #[serde(rename = "full_copy", default)]
-    pub keeps_all_blocks: bool,
+    pub is_designated_full_history_node: bool,
     /// Approximate size of the node's data if it is a full copy, or 0 if that is unknown. It is
     /// needed to choose a successor while the node is down.
     #[serde(rename = "full_copy_bytes", default)]
@@ -225,12 +226,15 @@ pub enum DepartureKind {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnheardValidatorReplacement {
     /// Key of the replaced validator.
-    pub replaced: PublicKey,
+    #[serde(rename = "replaced")]
+    pub replaced_validator_key: PublicKey,
     /// How often the replaced validator's data directory had been started by then.
     #[serde(rename = "incarnation")]
     pub replaced_node_incarnation: u64,
     /// Key of the node that took the seat.
-    pub successor: PublicKey,
+    #[serde(rename = "successor")]
+    pub successor_key: PublicKey,
     /// Time of the decision, in milliseconds since 1970.
-    pub at_ms: u64,
+    #[serde(rename = "at_ms")]
+    pub decided_at_ms: u64,
 }

@@ -105,25 +105,31 @@ impl From<OwnershipCallRefusal> for CallRefusal {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct MissingOwners {
     /// The owners with a seat and without a reachable node.
-    pub owners: Vec<OwnerName>,
+    #[serde(rename = "owners")]
+    pub unreachable_owners: Vec<OwnerName>,
     /// Seats of the other owners.
     #[serde(rename = "seats")]
-    pub remaining_seats: usize,
+    pub seats_of_other_owners: usize,
     /// Seats that a quorum needs.
-    pub quorum: usize,
+    #[serde(rename = "quorum")]
+    pub seats_needed_for_quorum: usize,
 }
 
 impl std::fmt::Display for MissingOwners {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let names: Vec<String> = self.owners.iter().map(ToString::to_string).collect();
+        let names: Vec<String> = self
+            .unreachable_owners
+            .iter()
+            .map(ToString::to_string)
+            .collect();
         write!(
             f,
             "no node of {} is running, and the other owners hold {} of the {} seats that a quorum needs. The chain resumes \
              only when enough of those owners start a validator, or start and endorse a spare. If they are gone for good, \
              found a successor chain with `axolotl genesis import` (docs/consortium.md, \"Too many members are gone\")",
             names.join(", "),
-            self.remaining_seats,
-            self.quorum
+            self.seats_of_other_owners,
+            self.seats_needed_for_quorum
         )
     }
 }

@@ -31,7 +31,7 @@ pub struct RecoveryIntent {
     pub seal_through_epoch: Epoch,
     /// Whether validators were ordered to seal, so that some of them may have sealed.
     #[serde(rename = "sealing")]
-    pub has_ordered_seal: bool,
+    pub has_ordered_validators_to_seal: bool,
     /// Whether a quorum seems to be back, so that the validators are being asked whether they have
     /// sealed. If a quorum has not, the attempt is abandoned.
     #[serde(rename = "asking")]
@@ -109,7 +109,7 @@ impl RecoveryBallotState {
 
     /// Returns whether `ballot` was opened with this store, or was learned in a takeover.
     pub fn knows(&self, ballot: &Ballot) -> bool {
-        self.highest_ballot_of(ballot.registry_start)
+        self.highest_ballot_of(ballot.opening_registry_run)
             .is_some_and(|highest| ballot <= highest)
     }
 
@@ -118,7 +118,7 @@ impl RecoveryBallotState {
         let of_same_start = self
             .highest_per_registry_start
             .iter_mut()
-            .find(|known| known.registry_start == ballot.registry_start);
+            .find(|known| known.opening_registry_run == ballot.opening_registry_run);
         match of_same_start {
             Some(known) => *known = (*known).max(ballot),
             None => self.highest_per_registry_start.push(ballot),
@@ -129,17 +129,17 @@ impl RecoveryBallotState {
     pub fn next_ballot(&self, start: RegistryStart) -> Ballot {
         let last_attempt = self
             .highest_ballot_of(start)
-            .map_or(0, |ballot| ballot.attempt);
+            .map_or(0, |ballot| ballot.attempt_number);
         Ballot {
-            registry_start: start,
-            attempt: last_attempt + 1,
+            opening_registry_run: start,
+            attempt_number: last_attempt + 1,
         }
     }
 
     fn highest_ballot_of(&self, start: RegistryStart) -> Option<&Ballot> {
         self.highest_per_registry_start
             .iter()
-            .filter(|ballot| ballot.registry_start == start)
+            .filter(|ballot| ballot.opening_registry_run == start)
             .max()
     }
 
@@ -156,7 +156,7 @@ impl RecoveryBallotState {
     pub fn without_start(&self, start: RegistryStart) -> Self {
         let has_open_attempt = self
             .current_attempt
-            .is_some_and(|intent| intent.ballot.registry_start == start);
+            .is_some_and(|intent| intent.ballot.opening_registry_run == start);
         let mut state = if has_open_attempt {
             self.without_intent()
         } else {
@@ -164,7 +164,7 @@ impl RecoveryBallotState {
         };
         state
             .highest_per_registry_start
-            .retain(|ballot| ballot.registry_start != start);
+            .retain(|ballot| ballot.opening_registry_run != start);
         state
     }
 

@@ -53,7 +53,8 @@ pub struct ValidatorToken {
     #[serde(rename = "key")]
     pub bound_node_key: Option<PublicKey>,
     /// When the token expires if no key has used it, in milliseconds since 1970.
-    pub expires_ms: u64,
+    #[serde(rename = "expires_ms")]
+    pub expires_if_unused_at_ms: u64,
     /// The key that used the token.
     pub used_by: Option<PublicKey>,
 }
@@ -71,7 +72,7 @@ impl ValidatorToken {
 
     /// Returns whether the token has expired unused. A used token never expires.
     pub fn has_expired(&self, wall_ms: u64) -> bool {
-        self.used_by.is_none() && wall_ms >= self.expires_ms
+        self.used_by.is_none() && wall_ms >= self.expires_if_unused_at_ms
     }
 }
 
@@ -87,7 +88,7 @@ mod tests {
         let token = ValidatorToken {
             id: TokenId::Issued([7; 8]),
             bound_node_key: None,
-            expires_ms: 1_000,
+            expires_if_unused_at_ms: 1_000,
             used_by: None,
         };
         assert!(token.admits(&one, 999) && !token.admits(&one, 1_000));

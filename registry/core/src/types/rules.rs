@@ -23,9 +23,9 @@ pub struct ClusterRules {
     /// Desired number of validators, unless an operator has requested another.
     pub default_target_validators: usize,
     /// Number of synced nodes that are kept to replace validators, in addition to `max_validators`.
-    pub spare_nodes: usize,
+    pub spare_node_count: usize,
     /// Number of nodes that must register before the genesis is formed.
-    pub genesis_nodes: usize,
+    pub genesis_node_count: usize,
     /// Timers of failure detection and recovery.
     pub timings: Timings,
     /// How long the registry waits for another tool to start the nodes of the genesis, before it
@@ -34,10 +34,10 @@ pub struct ClusterRules {
     /// Whether a recovery assumes that the survivors of a lost quorum may lie.
     pub survivor_fault_model: FaultModel,
     /// Whether unknown keys may register without the join token.
-    pub open_registration: bool,
+    pub is_registration_open: bool,
     /// Whether other machines can reach the API over plain HTTP, although no operator has confirmed
     /// that this is intended.
-    pub exposes_plain_http: bool,
+    pub exposes_unconfirmed_plain_http: bool,
     /// How the genesis template in the settings differs from the stored genesis, if it does.
     pub genesis_template_differences: Option<String>,
     /// Keys that may become validators although the registry does not run their nodes.
@@ -56,9 +56,9 @@ pub struct ClusterRules {
     pub disk_forecast_window: Duration,
     /// Number of nodes that keep every block once others prune to a size budget. `None` means as
     /// many as a quorum.
-    pub full_history_nodes: Option<usize>,
+    pub full_history_node_count: Option<usize>,
     /// Zones in which the runtime can start nodes. Empty if the runtime has no choice.
-    pub zones: BTreeSet<Zone>,
+    pub available_zones: BTreeSet<Zone>,
     /// Whether a lease decides which of several running registries may act: see
     /// [`LeaseInputs::hold`](crate::LeaseInputs::hold).
     pub uses_leadership_lease: bool,
@@ -74,13 +74,13 @@ impl ClusterRules {
             min_validators: 1,
             max_validators: 10,
             default_target_validators: n,
-            spare_nodes: 0,
-            genesis_nodes: n,
+            spare_node_count: 0,
+            genesis_node_count: n,
             timings: Timings::PRODUCTION,
             external_genesis_nodes_timeout: Duration::ZERO,
             survivor_fault_model: FaultModel::Crash,
-            open_registration: false,
-            exposes_plain_http: false,
+            is_registration_open: false,
+            exposes_unconfirmed_plain_http: false,
             genesis_template_differences: None,
             approved_validator_keys: BTreeSet::new(),
             replaced_validator_data_ttl: Duration::from_secs(3_600),
@@ -89,8 +89,8 @@ impl ClusterRules {
             max_data_bytes_per_node: None,
             nodes_share_disk: false,
             disk_forecast_window: Duration::from_secs(6 * 3_600),
-            full_history_nodes: None,
-            zones: BTreeSet::new(),
+            full_history_node_count: None,
+            available_zones: BTreeSet::new(),
             uses_leadership_lease: false,
             platform: Platform::Processes,
         }
@@ -99,7 +99,7 @@ impl ClusterRules {
     /// Returns how many nodes may be alive. Observers do not count, and a replacement for a
     /// validator may exceed the limit by one.
     pub fn max_live_nodes(&self) -> usize {
-        self.max_validators + self.spare_nodes
+        self.max_validators + self.spare_node_count
     }
 
     /// Returns whether a report is at most one heartbeat interval old, with some slack.

@@ -39,8 +39,8 @@ pub struct StoredGenesis {
     /// The genesis document. Its accounts are left out if they are too many for the store.
     pub document: Value,
     /// Hash of the complete document. It is present only if `document` lacks the accounts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub hash: Option<Hash>,
+    #[serde(rename = "hash", default, skip_serializing_if = "Option::is_none")]
+    pub full_document_hash: Option<Hash>,
     /// The record of epoch 0.
     #[serde(rename = "record")]
     pub genesis_epoch_record: SignedRecord,
@@ -53,7 +53,7 @@ impl StoredGenesis {
     /// If the document is invalid.
     pub fn read(&self) -> Result<GenesisDocument, GenesisError> {
         let document = self.document.clone();
-        match self.hash {
+        match self.full_document_hash {
             None => GenesisDocument::from_value(document),
             Some(hash) => GenesisDocument::without_alloc(document, hash),
         }
@@ -82,9 +82,11 @@ impl StoredValidatorTarget {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredEpochState {
     /// The newest epoch that nodes reported to be in force.
-    pub in_force: Epoch,
+    #[serde(rename = "in_force")]
+    pub epoch_in_force: Epoch,
     /// The epoch of a signed record that no block carries yet.
-    pub pending: Option<Epoch>,
+    #[serde(rename = "pending")]
+    pub pending_epoch: Option<Epoch>,
 }
 
 /// The certificate of the highest block that is known to be final.
@@ -115,10 +117,12 @@ pub struct StoredRegistryStart {
     #[serde(rename = "counter")]
     pub start_number: u64,
     /// A random ID, which distinguishes starts with the same counter on two copies of a store.
-    pub id: StartId,
+    #[serde(rename = "id")]
+    pub random_id: StartId,
     /// Time of the start in milliseconds since 1970, which is later than that of every earlier
     /// start. It is 0 for a start of another registry from which this one took over.
-    pub at_ms: u64,
+    #[serde(rename = "at_ms")]
+    pub started_at_ms: u64,
 }
 
 impl StoredRegistryStart {
@@ -126,7 +130,7 @@ impl StoredRegistryStart {
     pub fn start(&self) -> RegistryStart {
         RegistryStart {
             start_number: self.start_number,
-            id: self.id,
+            id: self.random_id,
         }
     }
 }
@@ -274,7 +278,7 @@ pub struct StoreContents {
     /// The highest number ever assigned to a node. It is 0 as long as no node has been removed.
     pub highest_node_number: u64,
     /// Whether the managed nodes were shut down, or are starting together and do not all run yet.
-    pub is_shut_down: bool,
+    pub are_managed_nodes_shut_down: bool,
     /// The recovery in progress and the ballots so far.
     pub ballot_state: RecoveryBallotState,
     /// The last statement of each sealed validator.
@@ -290,7 +294,7 @@ pub struct StoreContents {
     /// The last replacement of a running validator whose votes were lost.
     pub last_unheard_validator_replacement: Option<UnheardValidatorReplacement>,
     /// The number of observers that an operator has requested.
-    pub requested_observers: usize,
+    pub requested_observer_count: usize,
     /// The blocks that are known to be lost.
     pub accepted_block_loss: AcceptedLoss,
     /// How much history each node is meant to keep. It is absent until a node has reported that to
@@ -323,11 +327,15 @@ impl StoreContents {
             .keys()
             .map(|start| start.start_number)
             .max();
-        let latest_ms = self.registry_starts.values().map(|start| start.at_ms).max();
+        let latest_ms = self
+            .registry_starts
+            .values()
+            .map(|start| start.started_at_ms)
+            .max();
         StoredRegistryStart {
             start_number: highest_counter.unwrap_or_default() + 1,
-            id,
-            at_ms: at_ms.max(latest_ms.unwrap_or_default() + 1),
+            random_id: id,
+            started_at_ms: at_ms.max(latest_ms.unwrap_or_default() + 1),
         }
     }
 
@@ -355,12 +363,12 @@ impl StoreContents {
                 put_once("genesis", &mut self.genesis, (**genesis).clone())?;
             }
             StoreWrite::ForeignGenesis(hash) => self.foreign_genesis_hash = Some(*hash),
-            StoreWrite::Shutdown(is_shut_down) => self.is_shut_down = *is_shut_down,
+            StoreWrite::Shutdown(is_shut_down) => self.are_managed_nodes_shut_down = *is_shut_down,
             StoreWrite::AuditTrail(change) => {
-                for key in &change.removed {
+                for key in &change.removed_keys {
                     self.audit_trail.remove(key);
                 }
-                for event in &change.written {
+                for event in &change.written_entries {
                     self.audit_trail.insert(AuditKey::of(event), event.clone());
                 }
             }
@@ -415,7 +423,7 @@ impl StoreContents {
 
             // Scaling, history, backups, upgrades and maintenance.
             StoreWrite::ValidatorTarget(target) => self.validator_target = Some(*target),
-            StoreWrite::Observers(requested) => self.requested_observers = *requested,
+            StoreWrite::Observers(requested) => self.requested_observer_count = *requested,
             StoreWrite::AcceptedLoss(loss) => self.accepted_block_loss.clone_from(loss),
             StoreWrite::HistoryFloor(floor) => self.block_retention_floor = Some(floor.clone()),
             StoreWrite::Backup(backups) => self.newest_backups = Some(backups.clone()),

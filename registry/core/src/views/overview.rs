@@ -31,7 +31,7 @@ pub(crate) struct StatusAssembler<'a> {
     /// What healing depends on; `None` before the genesis.
     pub(crate) healing_dependencies: Option<HealingDependencies<'a>>,
     /// What the checks of a maintenance read; `None` unless a zone is reserved.
-    pub(crate) zone_check: Option<ZoneCheck<'a>>,
+    pub(crate) zone_maintenance_check: Option<ZoneCheck<'a>>,
     pub(crate) now: Now,
 }
 
@@ -56,9 +56,9 @@ impl StatusAssembler<'_> {
             work_in_progress: plan.status_notices(),
             recent_decisions: decisions,
             recovery: healing::recovery_status(self.recovery, recovery_steps),
-            readiness: self.readiness(plan),
+            healing_readiness: self.readiness(plan),
             zones,
-            maintenance: self.maintenance(),
+            zone_maintenance: self.maintenance(),
         };
 
         // Conditions are derived from the rest of the status, so they come last.
@@ -91,7 +91,7 @@ impl StatusAssembler<'_> {
 
     fn maintenance(&self) -> Option<MaintenanceStatus> {
         let reservation = self.cluster.maintenance.reservation()?;
-        let check = self.zone_check.as_ref()?;
+        let check = self.zone_maintenance_check.as_ref()?;
         Some(maintenance_view::shown(check, reservation))
     }
 }

@@ -19,7 +19,7 @@ pub(super) fn params(state: &KernelState, chain: &TrackedChain, head: Height) ->
         let is_immediate = change == ParamsChange::Cancel;
         let delay = chain.genesis_document.axolotl().change_delay();
 
-        let needs_owner_approval = deciding_owners(&chain.validators, record).is_some();
+        let needs_owner_approval = deciding_owners(&chain.validators_in_force, record).is_some();
         let needs_approval = needs_owner_approval
             || (change.needs_approval() && chain.authorities().offline_keys.is_some());
 
@@ -42,7 +42,7 @@ pub(super) fn params(state: &KernelState, chain: &TrackedChain, head: Height) ->
         GenesisOnlyParams::from(&chain.genesis_document).warnings(&eventual_schedule.newest());
 
     ParamsStatus {
-        in_force: schedule.in_force,
+        params_in_force: schedule.params_before_scheduled_change,
         scheduled_params: schedule.scheduled_params,
         pending_record: pending,
         last_change_epoch: chain.last_params_epoch,

@@ -124,7 +124,7 @@ fn proposal_status(
             proposal.preceding_validator_set,
             proposal.signed_record,
         ),
-        waits_for,
+        waiting_reason: waits_for,
     }
 }
 
@@ -176,15 +176,19 @@ fn most_common_objection<'a>(
     record_hash: Hash,
     now: Now,
 ) -> Option<&'a Notice> {
-    let objections = chain.validators.members().iter().filter_map(|member| {
-        let node = state.nodes.by_key(&member.public_key)?;
-        let (received_at, heartbeat) = node.volatile.last_heartbeat.as_ref()?;
-        let report = heartbeat.pending_governance_proposal.as_ref()?;
-        if report.record_hash != record_hash || !state.rules.is_recent(*received_at, now) {
-            return None;
-        }
-        Some((*received_at, report.waits_for.as_ref()?))
-    });
+    let objections = chain
+        .validators_in_force
+        .members()
+        .iter()
+        .filter_map(|member| {
+            let node = state.nodes.by_key(&member.public_key)?;
+            let (received_at, heartbeat) = node.volatile.last_heartbeat.as_ref()?;
+            let report = heartbeat.pending_governance_proposal.as_ref()?;
+            if report.record_hash != record_hash || !state.rules.is_recent(*received_at, now) {
+                return None;
+            }
+            Some((*received_at, report.reason_not_voting_yet.as_ref()?))
+        });
 
     let count_with_same_code = |objection: &Notice| {
         objections

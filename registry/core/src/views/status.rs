@@ -37,7 +37,7 @@ pub(crate) fn upgrade_shown(cluster: &Cluster) -> Option<UpgradeStatus> {
 
     let nodes_to_run: Vec<&StoredManagedNode> = cluster
         .kernel
-        .fleet
+        .managed_nodes
         .managed()
         .values()
         .filter(|managed| managed.should_run())
@@ -45,18 +45,20 @@ pub(crate) fn upgrade_shown(cluster: &Cluster) -> Option<UpgradeStatus> {
         .collect();
     let upgraded_count = nodes_to_run
         .iter()
-        .filter(|record| record.last_started_release.as_ref() == Some(&upgrade.release))
+        .filter(|record| record.last_started_release.as_ref() == Some(&upgrade.target_release))
         .count();
 
     Some(UpgradeStatus {
-        release: upgrade.name.clone(),
+        target_program_or_image: upgrade.requested_release_name.clone(),
         phase: upgrade.phase,
         upgraded_count,
         managed_node_count: nodes_to_run.len(),
-        node_being_upgraded: upgrade.turn.clone(),
-        fault: upgrade.fault.as_ref().map(|(node, why)| Notice {
-            message: format!("{node}: {why}"),
-            ..Notice::from(why)
+        node_being_upgraded: upgrade.node_being_upgraded.clone(),
+        rollback_or_halt_reason: upgrade.failed_node_and_setback.as_ref().map(|(node, why)| {
+            Notice {
+                message: format!("{node}: {why}"),
+                ..Notice::from(why)
+            }
         }),
     })
 }
@@ -76,11 +78,11 @@ pub(crate) struct StatusOverview {
     /// A lost quorum, and the state of its recovery.
     pub recovery: Option<RecoveryStatus>,
     /// Whether the registry could heal a failure.
-    pub(crate) readiness: HealingReadiness,
+    pub(crate) healing_readiness: HealingReadiness,
     /// What the loss of each zone means.
     pub(crate) zones: Option<ZonesStatus>,
     /// The maintenance of a zone.
-    pub(crate) maintenance: Option<MaintenanceStatus>,
+    pub(crate) zone_maintenance: Option<MaintenanceStatus>,
 }
 
 /// Formats the reason for a node's state. For an unfit node this is only the node's own message,
@@ -111,14 +113,14 @@ fn node_status(
     };
 
     // An unfit node sends its heartbeats in time, but must not vote. Do not show it as healthy.
-    if let Some(why) = beat.and_then(|beat| beat.unfit_reason.as_ref())
+    if let Some(why) = beat.and_then(|beat| beat.unfit_to_vote_reason.as_ref())
         && verdict.state == NodeState::Healthy
     {
         verdict.state = NodeState::Unfit;
         verdict.reason = Some(NodeStateReason::Unfit { why: why.clone() });
     }
 
-    let managed = state.fleet.managed_of(record);
+    let managed = state.managed_nodes.managed_of(record);
     let (address, port) = first_address(record);
     let role = candidates::role(state, record, now);
 
@@ -144,21 +146,23 @@ fn node_status(
 
     // Check the role as well as the heartbeat. A node that is cut off from the others does not know
     // yet that its seat went to another node, and still reports that it votes.
-    let is_voting_validator = beat.is_some_and(|beat| beat.voting) && role == Role::Validator;
+    let is_voting_validator = beat.is_some_and(|beat| beat.is_voting) && role == Role::Validator;
 
     let is_down = matches!(verdict.state, NodeState::Failed | NodeState::Stopped);
     let disk_full_in = node.volatile.disk_trend.full_in().filter(|_| !is_down);
 
     NodeStatus {
         id: record.label.clone(),
-        address,
-        port,
+        p2p_host: address,
+        p2p_port: port,
         is_leader: state.validator_conduct.leader() == Some(&record.label),
         is_healthy: verdict.state == NodeState::Healthy,
-        last_seen: rfc3339(node.volatile.last_seen_wall_ms),
+        last_heartbeat_at: rfc3339(node.volatile.last_seen_wall_ms),
         height: beat.map(|beat| beat.height).unwrap_or_default(),
         tx_pool_size: beat.map(|beat| beat.tx_pool_size).unwrap_or_default(),
-        tx_pool_queued: beat.map(|beat| beat.tx_pool_queued).unwrap_or_default(),
+        nonce_gapped_tx_count: beat
+            .map(|beat| beat.nonce_gapped_tx_count)
+            .unwrap_or_default(),
         peer_id: record.public_key.peer_id(),
         p2p_addresses: record.p2p_addresses.clone(),
         http_url: record.http_url.clone(),
@@ -171,20 +175,20 @@ fn node_status(
         state_reason_code: verdict.reason.as_ref().map(|r| r.code().to_owned()),
         state_reason_data: verdict.reason.as_ref().and_then(CodedNotice::data),
         state_explanation,
-        voting: is_voting_validator
+        is_voting: is_voting_validator
             && verdict.state == NodeState::Healthy
             && voting_fault.is_none(),
         catch_up_progress: beat.and_then(|beat| beat.catch_up_progress),
-        resources: beat.and_then(|beat| beat.resources),
+        resource_usage: beat.and_then(|beat| beat.resource_usage),
         disk_full_in_s: disk_full_in.map(|time| time.as_secs()),
         disk_full_in_days: disk_full_in.map(|time| time.as_secs() / DAY.as_secs()),
-        oldest_block: beat.map(|beat| beat.oldest_block).unwrap_or_default(),
-        keeps_every_block: record.keeps_all_blocks,
+        oldest_held_block: beat.map(|beat| beat.oldest_held_block).unwrap_or_default(),
+        keeps_every_block: record.is_designated_full_history_node,
         voting_fault,
         block_proposal_faults: proposal_faults(state, &record.public_key),
         peer_count: beat.map(|beat| beat.peer_count).unwrap_or_default(),
         unreachable_validators: Vec::new(),
-        incarnation: record.incarnation,
+        node_start_count: record.incarnation,
         software_version: record.software_version.clone(),
         zone: state.zone_of(record).cloned(),
         supported_versions: record.supported_versions,
@@ -197,7 +201,7 @@ fn node_status(
 /// Returns the faults in a node's block proposals, as the other validators of the epoch last
 /// reported them. Each count is the highest that any of them reported.
 fn proposal_faults(state: &KernelState, key: &PublicKey) -> Option<ReportedBlockProposalFaults> {
-    let members = state.membership.chain()?.validators.members();
+    let members = state.membership.chain()?.validators_in_force.members();
     let other_validators = members
         .iter()
         .filter(|member| member.public_key != *key)
@@ -244,14 +248,14 @@ fn unregistered_status(
 ) -> NodeStatus {
     NodeStatus {
         id: managed.record.label.clone(),
-        address: String::new(),
-        port: 0,
+        p2p_host: String::new(),
+        p2p_port: 0,
         is_leader: false,
         is_healthy: false,
-        last_seen: rfc3339(0),
+        last_heartbeat_at: rfc3339(0),
         height: Height(0),
         tx_pool_size: 0,
-        tx_pool_queued: 0,
+        nonce_gapped_tx_count: 0,
         peer_id: String::new(),
         p2p_addresses: Vec::new(),
         http_url: String::new(),
@@ -268,18 +272,18 @@ fn unregistered_status(
         state_reason_code: verdict.reason.as_ref().map(|r| r.code().to_owned()),
         state_reason_data: verdict.reason.as_ref().and_then(CodedNotice::data),
         state_explanation: verdict.reason.as_ref().map(explain_reason),
-        voting: false,
+        is_voting: false,
         catch_up_progress: None,
-        resources: None,
+        resource_usage: None,
         disk_full_in_s: None,
         disk_full_in_days: None,
-        oldest_block: Height(0),
+        oldest_held_block: Height(0),
         keeps_every_block: false,
         voting_fault: None,
         block_proposal_faults: None,
         peer_count: 0,
         unreachable_validators: Vec::new(),
-        incarnation: 0,
+        node_start_count: 0,
         software_version: String::new(),
         zone: None,
         supported_versions: SupportedVersions::default(),
@@ -312,14 +316,14 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
 
     let owners = owners::owner_statuses(kernel, &verdicts, now);
     let spares = SpareStatus {
-        desired_count: kernel.rules.spare_nodes,
+        desired_count: kernel.rules.spare_node_count,
         ready_count: spare_reports::count(kernel, &verdicts, now).0,
     };
 
     let mut nodes = BTreeMap::new();
     for (label, verdict) in verdicts {
         let registered = kernel.nodes.all().get(&label);
-        let managed = kernel.fleet.managed().get(&label);
+        let managed = kernel.managed_nodes.managed().get(&label);
         let status = match (registered, managed) {
             (Some(node), _) if is_superseded_validator(kernel, node) => continue,
             (Some(node), _) => node_status(kernel, node, verdict, now),
@@ -331,7 +335,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
     note_unreachable_validators(kernel, &mut nodes);
 
     let chain = kernel.membership.chain();
-    let validators = chain.map(|chain| &chain.validators);
+    let validators = chain.map(|chain| &chain.validators_in_force);
     let quorum = validators.map_or_else(
         || axolotl_common::QuorumRule::default().quorum(kernel.genesis_size()),
         |set| set.quorum(),
@@ -345,10 +349,10 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
     StatusResponse {
         total_nodes: nodes.values().filter(is_present).count(),
         healthy_nodes: nodes.values().filter(|node| node.is_healthy).count(),
-        min_nodes: kernel.rules.min_validators,
-        max_nodes: kernel.rules.max_validators,
-        target_nodes: kernel.membership.target_validators(),
-        consensus_possible,
+        min_validators: kernel.rules.min_validators,
+        max_validators: kernel.rules.max_validators,
+        target_validators: kernel.membership.target_validators(),
+        is_consensus_possible: consensus_possible,
         majority_of_min_nodes: kernel.rules.min_validators / 2 + 1,
         quorum,
         epoch: validators.map(|set| set.epoch()).unwrap_or_default(),
@@ -366,7 +370,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
             .fold(kernel.membership.origin().height(), Ord::max),
         leader: kernel.validator_conduct.leader().cloned(),
         recovery: overview.recovery,
-        registration_mode: if kernel.rules.open_registration {
+        registration_mode: if kernel.rules.is_registration_open {
             "open".to_owned()
         } else {
             "token".to_owned()
@@ -384,7 +388,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
         removed_nodes_kept_data: expiry::kept_data_status(cluster, now),
         observers,
         spares,
-        healing_readiness: overview.readiness,
+        healing_readiness: overview.healing_readiness,
         zones: overview.zones,
         owners,
         governance_proposals: proposals,
@@ -392,10 +396,10 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
             .membership
             .ownership()
             .and_then(|owned| owned.fault_model()),
-        upgrade: upgrade_shown(cluster),
-        maintenance: overview.maintenance,
+        latest_upgrade: upgrade_shown(cluster),
+        zone_maintenance: overview.zone_maintenance,
         registry_replicas: overview.replicas,
-        backup: cluster.backups.shown(),
+        newest_verified_backup: cluster.backups.shown(),
         backup_archive: backups::archive_status(cluster, now),
         nodes,
     }
@@ -409,7 +413,7 @@ fn note_unreachable_validators(state: &KernelState, nodes: &mut BTreeMap<NodeId,
         return;
     };
     let healthy_validators: Vec<&Node> = chain
-        .validators
+        .validators_in_force
         .members()
         .iter()
         .filter_map(|member| state.nodes.by_key(&member.public_key))
@@ -446,7 +450,7 @@ fn count_healthy_voters(state: &KernelState, nodes: &BTreeMap<NodeId, NodeStatus
     };
 
     chain
-        .validators
+        .validators_in_force
         .members()
         .iter()
         .filter_map(|member| state.nodes.labels().get(&member.public_key))

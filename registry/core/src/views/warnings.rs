@@ -29,7 +29,7 @@ pub(crate) struct WarningSources<'a> {
     pub(crate) registry_backup_bytes: usize,
     /// Volumes that the runtime failed to expand, with its reasons.
     pub(crate) volume_expansion_faults: &'a [(NodeId, Notice)],
-    pub(crate) clocks: ClockReadings,
+    pub(crate) clock_readings: ClockReadings,
 }
 
 impl WarningSources<'_> {
@@ -59,14 +59,14 @@ impl WarningSources<'_> {
         notices(&damage::warnings(
             &self.cluster.kernel,
             self.recovery,
-            self.clocks,
+            self.clock_readings,
         ))
     }
 
     /// Returns the warnings about missing spares, and about what the shell has observed.
     fn deployment_warnings(&self) -> Vec<Notice> {
         let state = &self.cluster.kernel;
-        let spare_warning = warnings::spare_warning(state, self.clocks.now);
+        let spare_warning = warnings::spare_warning(state, self.clock_readings.monotonic_now);
         let shell_warnings = self.shell_reports.warnings(state.rules.platform);
 
         let all = spare_warning.into_iter().chain(shell_warnings);
@@ -74,7 +74,7 @@ impl WarningSources<'_> {
             self.cluster,
             &self.shell_reports.control_plane,
             all,
-            self.clocks.now,
+            self.clock_readings.monotonic_now,
         )
     }
 
@@ -82,7 +82,7 @@ impl WarningSources<'_> {
         let state = &self.cluster.kernel;
         disks::disk_warnings(
             state,
-            self.clocks.now,
+            self.clock_readings.monotonic_now,
             self.registry_backup_bytes,
             self.volume_expansion_faults,
         )
@@ -98,22 +98,33 @@ impl WarningSources<'_> {
     }
 
     fn history_warnings(&self) -> Vec<Notice> {
-        notices(&history::warnings::warnings(self.cluster, self.clocks.now))
+        notices(&history::warnings::warnings(
+            self.cluster,
+            self.clock_readings.monotonic_now,
+        ))
     }
 
     fn backup_warnings(&self) -> Vec<Notice> {
         let rules = self.cluster.kernel.rules.backups;
-        notices(&self.cluster.backups.warnings(rules, self.clocks.wall_ms))
+        notices(
+            &self
+                .cluster
+                .backups
+                .warnings(rules, self.clock_readings.wall_ms),
+        )
     }
 
     fn archive_lag_warning(&self) -> Option<Notice> {
         let state = &self.cluster.kernel;
-        if state.fleet.is_shut_down() {
+        if state.managed_nodes.is_shut_down() {
             return None;
         }
 
-        let max_lag = state.rules.backups.max_lag;
-        let warning = self.cluster.archive_lag.warning(max_lag, self.clocks.now)?;
+        let max_lag = state.rules.backups.max_continuous_backup_lag;
+        let warning = self
+            .cluster
+            .archive_lag
+            .warning(max_lag, self.clock_readings.monotonic_now)?;
         Some(Notice::from(&warning))
     }
 }

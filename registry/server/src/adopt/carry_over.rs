@@ -68,7 +68,7 @@ fn carry_over_writes(
     // Every field is named, so that adding one forces a decision on whether to carry it over.
     let StoreContents {
         audit_trail,
-        requested_observers,
+        requested_observer_count: requested_observers,
         accepted_block_loss,
         endorsements,
         validator_target,
@@ -90,7 +90,7 @@ fn carry_over_writes(
         epoch_end_certificates: _,
         // These describe the lost site.
         registry_starts: _,
-        is_shut_down: _,
+        are_managed_nodes_shut_down: _,
         ballot_state: _,
         seal_statements: _,
         removed_nodes_kept_data: _,
@@ -145,9 +145,9 @@ fn renumbered<'a>(trail: impl Iterator<Item = &'a Event>, new: &StoreContents) -
     }
 
     AuditTrailChange {
-        written,
-        removed: new.audit_trail.keys().cloned().collect(),
-        needs_backup: true,
+        written_entries: written,
+        removed_keys: new.audit_trail.keys().cloned().collect(),
+        needs_registry_backup: true,
     }
 }
 
@@ -190,7 +190,7 @@ fn tombstones(old: &StoreContents, new: &StoreContents, highest: &mut u64) -> Ve
     let mut records = Vec::new();
     for lost in old.nodes.values() {
         let has_same_key = |node: &NodeRecord| node.public_key == lost.public_key;
-        if lost.approval != SeatApproval::Revoked || new.nodes.values().any(has_same_key) {
+        if lost.seat_approval != SeatApproval::Revoked || new.nodes.values().any(has_same_key) {
             continue;
         }
 
@@ -204,7 +204,7 @@ fn tombstones(old: &StoreContents, new: &StoreContents, highest: &mut u64) -> Ve
 
         records.push(NodeRecord {
             instance_label: None,
-            approval: lost.approval,
+            seat_approval: lost.seat_approval,
             requested_departure: lost.requested_departure,
             admitted_by_endorsement: lost.admitted_by_endorsement,
             ..NodeRecord::of_member(&member, lost.node_number)

@@ -16,7 +16,7 @@ use crate::config::Config;
 
 /// The open ports.
 pub(crate) struct Listeners {
-    plain: TcpListener,
+    plain_http: TcpListener,
     tls: Option<(TcpListener, ServerTls)>,
     plain_and_tls_addresses: (SocketAddr, Option<SocketAddr>),
 }
@@ -33,7 +33,7 @@ impl Listeners {
         let tls_address = tls.as_ref().map(|(listener, _)| listener.local_addr());
         Ok(Self {
             plain_and_tls_addresses: (plain.local_addr()?, tls_address.transpose()?),
-            plain,
+            plain_http: plain,
             tls,
         })
     }
@@ -57,7 +57,7 @@ impl Listeners {
             let router = router.clone();
             tasks.spawn(server.serve_tls(listener, tls, router, ending.clone()));
         }
-        tasks.spawn(server.serve(self.plain, router, ending.clone()));
+        tasks.spawn(server.serve(self.plain_http, router, ending.clone()));
     }
 }
 

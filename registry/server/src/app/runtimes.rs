@@ -63,7 +63,7 @@ pub(super) async fn make(
             } = config.node_settings.clone();
             let options = KubernetesOptions {
                 secret_variable_names: secret_variables,
-                cpu_limit: config.node_limits.node_cpus,
+                cpu_limit_cores: config.node_limits.node_cpus,
                 may_use_ipv6: config.listen_address.is_ipv6(),
                 node_files: files,
                 ..config
@@ -120,10 +120,10 @@ fn process_options(
                 .node_limits
                 .node_cpus
                 .map(|cpus| cpus.ceil() as usize),
-            memory_bytes: config.node_limits.process_node_memory,
+            memory_bytes: config.node_limits.process_node_memory_bytes,
         },
         extra_environment: environment,
-        files,
+        files_named_in_settings: files,
     }
 }
 
@@ -141,12 +141,12 @@ fn docker_options(config: &Config, store_id: String, tokens: TokenDerivationKey)
         image_id_file: config.data_dir.join("node_image"),
         token_derivation_key: tokens,
         name_prefix: docker.name_prefix,
-        store_id,
+        registry_store_id: store_id,
         registry_url: config.docker.registry_url(),
         first_p2p_port: docker.first_p2p_port,
         first_rpc_port: docker.first_rpc_port,
         memory_limit_bytes: docker.memory_limit_bytes,
-        cpu_limit: config.node_limits.node_cpus,
+        cpu_limit_cores: config.node_limits.node_cpus,
         extra_node_environment: environment,
         node_files: files,
     }

@@ -34,9 +34,14 @@ pub struct AlertArgs {
     #[arg(value_parser = value::choice(&[("json", AlertFormat::Json), ("slack", AlertFormat::Slack)]))]
     pub alert_webhook_format: AlertFormat,
     /// Minimum severity that is sent: info, warning or critical.
-    #[arg(long, env = "ALERT_WEBHOOK_SEVERITY", default_value = "warning")]
+    #[arg(
+        long = "alert-webhook-severity",
+        env = "ALERT_WEBHOOK_SEVERITY",
+        default_value = "warning"
+    )]
     #[arg(value_parser = value::choice(&SEVERITIES))]
-    pub alert_webhook_severity: Severity,
+    #[arg(id = "alert_webhook_severity", value_name = "ALERT_WEBHOOK_SEVERITY")]
+    pub alert_webhook_min_severity: Severity,
     /// File with the CAs (PEM) of the receiver or an intercepting proxy [default: the system's, or else Mozilla's].
     #[arg(long, env = "ALERT_WEBHOOK_CA_FILE", value_name = "FILE")]
     #[arg(add = InputFileMark::File, add = NonEmptyMark)]
@@ -82,13 +87,13 @@ impl AlertArgs {
         });
 
         Some(AlertSettings {
-            timer_divisor: 1,
+            test_delay_divisor: 1,
             webhook_url: url,
             signing_secret: secret,
             proxy: self.proxy(faults),
             trusted_cas: faults.check("ALERT_WEBHOOK_CA_FILE", trust)?,
             format: self.alert_webhook_format,
-            min_severity: self.alert_webhook_severity,
+            min_severity: self.alert_webhook_min_severity,
         })
     }
 }

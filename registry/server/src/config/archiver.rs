@@ -71,13 +71,23 @@ pub struct ArchiverArgs {
     #[arg(add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
     pub backup_credentials_file: Option<PathBuf>,
     /// Interval between the base snapshots in BACKUP_URL.
-    #[arg(long, env = "BACKUP_EVERY", value_name = "TIME", default_value = "24h")]
-    #[arg(value_parser = value::time(Duration::from_secs(1)..=MAX_INTERVAL))]
-    pub backup_every: Duration,
+    #[arg(
+        long = "backup-every",
+        env = "BACKUP_EVERY",
+        value_name = "TIME",
+        default_value = "24h"
+    )]
+    #[arg(id = "backup_every", value_parser = value::time(Duration::from_secs(1)..=MAX_INTERVAL))]
+    pub base_snapshot_interval: Duration,
     /// Number of base snapshots that are kept in BACKUP_URL.
-    #[arg(long, env = "BACKUP_KEEP", value_name = "N", default_value = "7")]
-    #[arg(value_parser = value::at_least(1_usize))]
-    pub backup_keep: usize,
+    #[arg(
+        long = "backup-keep",
+        env = "BACKUP_KEEP",
+        value_name = "N",
+        default_value = "7"
+    )]
+    #[arg(id = "backup_keep", value_parser = value::at_least(1_usize))]
+    pub base_snapshots_to_keep: usize,
 }
 
 impl ArchiverArgs {
@@ -85,9 +95,10 @@ impl ArchiverArgs {
     pub(super) fn rules(&self, given: Option<BackupRules>, timer_divisor: u32) -> BackupRules {
         let mut rules = given.unwrap_or(BackupRules::DEFAULT);
         rules.is_continuous = self.backup_url.is_some();
-        rules.max_lag = (rules.max_lag / timer_divisor).max(MIN_LAG_LIMIT);
+        rules.max_continuous_backup_lag =
+            (rules.max_continuous_backup_lag / timer_divisor).max(MIN_LAG_LIMIT);
         if given.is_none() {
-            rules.max_age = rules.max_age.max(self.backup_every * 3 / 2);
+            rules.max_age = rules.max_age.max(self.base_snapshot_interval * 3 / 2);
         }
         rules
     }
@@ -142,9 +153,9 @@ impl ArchiverArgs {
             "--password-file".into(),
             password_file?.into(),
             "--every".into(),
-            format!("{}s", self.backup_every.as_secs()).into(),
+            format!("{}s", self.base_snapshot_interval.as_secs()).into(),
             "--keep".into(),
-            self.backup_keep.to_string().into(),
+            self.base_snapshots_to_keep.to_string().into(),
         ];
         if sources.is_in_compose {
             arguments.push(format!("--mounted-from={text}").into());

@@ -28,13 +28,14 @@ pub struct OnlineBackupArgs {
     pub backup_password_file: Option<PathBuf>,
     /// Warn when there is no backup younger than this; `off` never warns [default: 36h or 1.5 times BACKUP_EVERY, whichever
     /// is longer, once there is a backup].
-    #[arg(long, env = "BACKUP_MAX_AGE", value_name = "TIME")]
+    #[arg(long = "backup-max-age", env = "BACKUP_MAX_AGE", value_name = "TIME")]
     #[arg(value_parser = value::expecting("a time from 1s, such as 36h, or off", parse_max_age))]
-    pub backup_max_age: Option<BackupRules>,
+    #[arg(id = "backup_max_age")]
+    pub overdue_backup_rules: Option<BackupRules>,
     /// File with the CAs (PEM) of nodes that serve JSON-RPC over TLS; backups are read from that port [default: the system's].
-    #[arg(long, env = "CA_FILE", value_name = "FILE")]
+    #[arg(id = "ca_file", long = "ca-file", env = "CA_FILE", value_name = "FILE")]
     #[arg(add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
-    pub ca_file: Option<PathBuf>,
+    pub node_rpc_ca_file: Option<PathBuf>,
 }
 
 impl OnlineBackupArgs {
@@ -54,8 +55,8 @@ impl OnlineBackupArgs {
         });
 
         BackupConfig {
-            password_file: file.map(absolute),
-            ca_file: self.ca_file.as_deref().map(absolute),
+            encryption_password_file: file.map(absolute),
+            node_ca_file: self.node_rpc_ca_file.as_deref().map(absolute),
             settings_origin: SettingsOrigin::of_registry(sources, data_dir),
         }
     }
@@ -68,7 +69,7 @@ fn parse_max_age(text: &str) -> Option<BackupRules> {
     let max_age = user_file::value::duration(text).ok()?;
     (max_age >= Duration::from_secs(1)).then_some(BackupRules {
         max_age,
-        is_required: true,
+        is_overdue_without_backup: true,
         ..BackupRules::DEFAULT
     })
 }

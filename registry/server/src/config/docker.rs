@@ -29,11 +29,21 @@ const DEFAULT_REGISTRY_URL: &str = "http://registry:9090";
 #[derive(Debug, Args)]
 pub struct DockerFilterArgs {
     /// Socket to listen on; set DOCKER_HOST=unix://SOCKET for the registry.
-    #[arg(long, value_name = "SOCKET", default_value = "/data/docker.sock")]
-    pub listen: PathBuf,
+    #[arg(
+        long = "listen",
+        value_name = "SOCKET",
+        default_value = "/data/docker.sock"
+    )]
+    #[arg(id = "listen")]
+    pub listen_socket: PathBuf,
     /// Socket of the Docker engine.
-    #[arg(long, value_name = "SOCKET", default_value = "/var/run/docker.sock")]
-    pub engine: PathBuf,
+    #[arg(
+        long = "engine",
+        value_name = "SOCKET",
+        default_value = "/var/run/docker.sock"
+    )]
+    #[arg(id = "engine")]
+    pub docker_engine_socket: PathBuf,
     /// Docker network of the nodes, as configured in the registry.
     #[arg(long, env = "DOCKER_NETWORK", default_value = "axolotl_blockchain")]
     pub docker_network: String,
@@ -52,8 +62,9 @@ pub struct DockerArgs {
     pub docker_host: String,
     /// RUNTIME=docker: engines on separate machines, as comma-separated ZONE=URL pairs, such as
     /// eu-1=ssh://user@10.0.0.1,eu-2=tcp://10.0.0.2:2376. Validators are spread across the zones.
-    #[arg(long, env = "DOCKER_HOSTS", value_delimiter = ',', add = UnusedByLauncherMark::ENGINE)]
-    pub docker_hosts: Vec<DockerEngineConfig>,
+    #[arg(long = "docker-hosts", env = "DOCKER_HOSTS", value_delimiter = ',', add = UnusedByLauncherMark::ENGINE)]
+    #[arg(id = "docker_hosts", value_name = "DOCKER_HOSTS")]
+    pub docker_engines: Vec<DockerEngineConfig>,
     /// RUNTIME=docker: directory with ca.pem, cert.pem and key.pem; enables TLS for tcp:// engines.
     #[arg(long, env = "DOCKER_CERT_PATH", add = UnusedByLauncherMark::ENGINE, add = ForeignVariableMark, add = NonEmptyMark)]
     pub docker_cert_path: Option<PathBuf>,
@@ -62,35 +73,57 @@ pub struct DockerArgs {
     #[arg(value_parser = value::text(EXPECTED_NAME, is_name), add = UnusedByLauncherMark::WITHOUT_DOCKER)]
     pub docker_network: String,
     /// RUNTIME=docker: node image.
-    #[arg(long, env = "DOCKER_IMAGE", default_value = "axolotl-node:latest")]
+    #[arg(
+        long = "docker-image",
+        env = "DOCKER_IMAGE",
+        default_value = "axolotl-node:latest"
+    )]
     #[arg(value_parser = value::text("the name of an image", |name| !name.is_empty()), add = UnusedByLauncherMark::WITHOUT_DOCKER)]
-    pub docker_image: String,
+    #[arg(id = "docker_image", value_name = "DOCKER_IMAGE")]
+    pub docker_node_image: String,
     /// RUNTIME=docker: name prefix of the containers and volumes that the registry creates.
     #[arg(long, env = "DOCKER_NAME_PREFIX", default_value = "")]
     #[arg(value_parser = value::text(EXPECTED_NAME, |prefix| prefix.is_empty() || is_name(prefix)), add = UnusedByLauncherMark::ENGINE)]
     pub docker_name_prefix: String,
     /// RUNTIME=docker: memory limit per node, such as 512m.
-    #[arg(long, env = "DOCKER_NODE_MEMORY", default_value = "512m")]
+    #[arg(
+        long = "docker-node-memory",
+        env = "DOCKER_NODE_MEMORY",
+        default_value = "512m"
+    )]
     #[arg(value_parser = value::size(MIN_MEMORY_BYTES), add = UnusedByLauncherMark::WITHOUT_DOCKER)]
-    pub docker_node_memory: u64,
+    #[arg(id = "docker_node_memory", value_name = "DOCKER_NODE_MEMORY")]
+    pub node_memory_limit_bytes: u64,
     /// REGISTRY_URL of the nodes that this registry starts: its URL, or those of all replicas, comma-separated [default:
     /// http://registry:9090, or its own address with RUNTIME=process].
-    #[arg(long, env = "NODE_REGISTRY_URL")]
+    #[arg(long = "node-registry-url", env = "NODE_REGISTRY_URL")]
     #[arg(add = UnusedByLauncherMark::WIRING.unless_overridden(), add = HelmValueMark("registry.service.clusterIP"))]
-    pub node_registry_url: Option<RegistryUrls>,
+    #[arg(id = "node_registry_url", value_name = "NODE_REGISTRY_URL")]
+    pub registry_urls_for_nodes: Option<RegistryUrls>,
     /// RUNTIME=docker: first port on 127.0.0.1 for publishing the nodes' libp2p ports; each node uses the next free
     /// one.
-    #[arg(long, env = "PORT_START", default_value = "50054")]
+    #[arg(long = "port-start", env = "PORT_START", default_value = "50054")]
     #[arg(value_parser = value::port_base(), add = UnusedByLauncherMark::WITHOUT_DOCKER)]
-    pub port_start: u16,
+    #[arg(id = "port_start", value_name = "PORT_START")]
+    pub first_p2p_port: u16,
     /// RUNTIME=docker: first port on 127.0.0.1 for publishing the nodes' JSON-RPC ports.
-    #[arg(long, env = "RPC_PORT_START", default_value = "8550")]
+    #[arg(
+        long = "rpc-port-start",
+        env = "RPC_PORT_START",
+        default_value = "8550"
+    )]
     #[arg(value_parser = value::port_base(), add = UnusedByLauncherMark::WITHOUT_DOCKER)]
-    pub rpc_port_start: u16,
+    #[arg(id = "rpc_port_start", value_name = "RPC_PORT_START")]
+    pub first_rpc_port: u16,
     /// RUNTIME=docker: delay before starting the nodes still needed for the genesis.
-    #[arg(long, env = "GENESIS_TIMEOUT", default_value = "30s")]
+    #[arg(
+        long = "genesis-timeout",
+        env = "GENESIS_TIMEOUT",
+        default_value = "30s"
+    )]
     #[arg(value_parser = value::time_from(MIN_INTERVAL), add = UnusedByLauncherMark::WITHOUT_DOCKER)]
-    pub genesis_timeout: Duration,
+    #[arg(id = "genesis_timeout", value_name = "GENESIS_TIMEOUT")]
+    pub genesis_nodes_timeout: Duration,
 }
 
 /// Settings of containers.
@@ -122,10 +155,13 @@ pub struct DockerConfig {
 
 impl DockerConfig {
     pub(super) fn read(args: &DockerArgs, faults: &mut ConfigurationFaults) -> Self {
-        engines::check(&args.docker_hosts, faults);
+        engines::check(&args.docker_engines, faults);
 
-        let has_engines = !args.docker_hosts.is_empty();
-        let node_registry_url = args.node_registry_url.as_ref().map(RegistryUrls::reveal);
+        let has_engines = !args.docker_engines.is_empty();
+        let node_registry_url = args
+            .registry_urls_for_nodes
+            .as_ref()
+            .map(RegistryUrls::reveal);
         let has_default_url = node_registry_url
             .as_deref()
             .is_none_or(|url| url == DEFAULT_REGISTRY_URL);
@@ -136,21 +172,21 @@ impl DockerConfig {
 
         Self {
             engine_address: args.docker_host.clone(),
-            engines: args.docker_hosts.clone(),
+            engines: args.docker_engines.clone(),
             tls_certificate_dir: args.docker_cert_path.clone(),
             // With several engines no other tool starts nodes, so there are none to wait for.
             genesis_nodes_timeout: if has_engines {
                 Duration::ZERO
             } else {
-                args.genesis_timeout
+                args.genesis_nodes_timeout
             },
             network: args.docker_network.clone(),
-            node_image: args.docker_image.clone(),
+            node_image: args.docker_node_image.clone(),
             name_prefix: args.docker_name_prefix.clone(),
-            memory_limit_bytes: args.docker_node_memory,
+            memory_limit_bytes: args.node_memory_limit_bytes,
             registry_urls_for_nodes: node_registry_url,
-            first_p2p_port: args.port_start,
-            first_rpc_port: args.rpc_port_start,
+            first_p2p_port: args.first_p2p_port,
+            first_rpc_port: args.first_rpc_port,
         }
     }
 

@@ -88,7 +88,7 @@ pub struct PreparedGenesis {
     /// What a genesis is formed from, if the store has none.
     pub template: GenesisTemplate,
     /// How the configured template differs from the genesis in the store.
-    pub differences_from_stored: Option<String>,
+    pub differences_from_stored_genesis: Option<String>,
 }
 
 /// Why a file holds no template.
@@ -164,7 +164,7 @@ impl GenesisConfig {
             let template = self.for_new_chain(data_dir)?;
             return Ok(PreparedGenesis {
                 template,
-                differences_from_stored: None,
+                differences_from_stored_genesis: None,
             });
         };
 
@@ -186,7 +186,7 @@ impl GenesisConfig {
         let template = GenesisTemplate::development(&ConsensusTiming::default());
         Ok(PreparedGenesis {
             template,
-            differences_from_stored: differences,
+            differences_from_stored_genesis: differences,
         })
     }
 
@@ -348,7 +348,7 @@ fn timing(
         ..ConsensusTiming::default()
     };
     for time in [
-        &mut timing.seal_veto_ms,
+        &mut timing.seal_veto_period_ms,
         &mut timing.empty_block_interval_ms,
         &mut timing.min_block_interval_ms,
     ] {

@@ -10,9 +10,10 @@ use rustix::system::uname;
 pub struct HostArgs {
     /// Additional host names under which browsers may access the registry, comma-separated, such as registry.example.
     /// IP addresses, local names and this machine's name are always allowed; non-browser clients may use any name.
-    #[arg(long, env = "REGISTRY_HOSTS", value_delimiter = ',')]
+    #[arg(long = "registry-hosts", env = "REGISTRY_HOSTS", value_delimiter = ',')]
     #[arg(value_parser = value::text("a host name without scheme and port, such as registry.example", is_name))]
-    pub registry_hosts: Vec<String>,
+    #[arg(id = "registry_hosts", value_name = "REGISTRY_HOSTS")]
+    pub extra_allowed_host_names: Vec<String>,
 }
 
 impl HostArgs {
@@ -20,7 +21,7 @@ impl HostArgs {
     pub(super) fn own(&self) -> OwnHosts {
         let machine = uname().nodename().to_string_lossy().into_owned();
         OwnHosts::new(
-            self.registry_hosts
+            self.extra_allowed_host_names
                 .iter()
                 .chain([&machine])
                 .map(String::as_str),

@@ -48,9 +48,13 @@ pub struct KubernetesArgs {
     #[arg(value_parser = value::text(EXPECTED_SIZE, is_quantity), add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("nodes.storage.size"))]
     pub kubernetes_storage_size: String,
     /// RUNTIME=kubernetes: size up to which a node's volume is expanded as it fills, such as 500Gi [default: no expansion].
-    #[arg(long, env = "KUBERNETES_STORAGE_LIMIT")]
+    #[arg(long = "kubernetes-storage-limit", env = "KUBERNETES_STORAGE_LIMIT")]
     #[arg(add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("nodes.storage.limit"))]
-    pub kubernetes_storage_limit: Option<String>,
+    #[arg(
+        id = "kubernetes_storage_limit",
+        value_name = "KUBERNETES_STORAGE_LIMIT"
+    )]
+    pub kubernetes_volume_expansion_limit: Option<String>,
     /// RUNTIME=kubernetes: volume access mode: ReadWriteOnce, or ReadWriteOncePod if the storage supports it.
     #[arg(long, env = "KUBERNETES_ACCESS_MODE", default_value = "ReadWriteOnce")]
     #[arg(value_parser = value::choice(&ACCESS_MODES), add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("nodes.storage.accessMode"))]
@@ -64,9 +68,14 @@ pub struct KubernetesArgs {
     #[arg(value_parser = value::boolean(), add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("assignedUserIds"))]
     pub kubernetes_assigned_user_ids: bool,
     /// RUNTIME=kubernetes: name prefix of the objects that the registry creates.
-    #[arg(long, env = "KUBERNETES_PREFIX", default_value = "axolotl-")]
+    #[arg(
+        long = "kubernetes-prefix",
+        env = "KUBERNETES_PREFIX",
+        default_value = "axolotl-"
+    )]
     #[arg(value_parser = value::text("at most 30 lower-case letters, digits and '-', starting with a letter", is_prefix), add = UnusedByLauncherMark::KUBERNETES)]
-    pub kubernetes_prefix: String,
+    #[arg(id = "kubernetes_prefix", value_name = "KUBERNETES_PREFIX")]
+    pub kubernetes_object_name_prefix: String,
     /// RUNTIME=kubernetes: pod template for nodes (YAML or JSON) with labels, annotations, pull secrets and scheduling fields.
     #[arg(long, env = "KUBERNETES_POD_TEMPLATE_FILE")]
     #[arg(value_parser = value::optional_path(), add = InputFileMark::File, add = UnusedByLauncherMark::KUBERNETES, add = HelmValueMark("nodes.podTemplate"))]
@@ -82,7 +91,10 @@ pub struct KubernetesConfig {
 
 impl KubernetesConfig {
     pub(super) fn read(args: &KubernetesArgs, faults: &mut ConfigurationFaults) -> Self {
-        let limit = args.kubernetes_storage_limit.as_deref().unwrap_or_default();
+        let limit = args
+            .kubernetes_volume_expansion_limit
+            .as_deref()
+            .unwrap_or_default();
         let size = &args.kubernetes_storage_size;
         if !limit.is_empty() && parse_quantity(limit) < parse_quantity(size) {
             faults.add(format!(
@@ -119,16 +131,16 @@ impl KubernetesConfig {
             storage_class: given(args.kubernetes_storage_class),
             volume_size: args.kubernetes_storage_size,
             volume_expansion_limit_bytes: args
-                .kubernetes_storage_limit
+                .kubernetes_volume_expansion_limit
                 .as_deref()
                 .and_then(parse_quantity),
             volume_access_mode: args.kubernetes_access_mode.to_owned(),
-            pod_memory: args.kubernetes_node_memory,
-            cpu_limit: None,
+            pod_memory_size: args.kubernetes_node_memory,
+            cpu_limit_cores: None,
             may_use_ipv6: false,
             has_cluster_assigned_user_ids: args.kubernetes_assigned_user_ids,
-            name_prefix: args.kubernetes_prefix,
-            store_id,
+            name_prefix: args.kubernetes_object_name_prefix,
+            registry_store_id: store_id,
             registry_url,
             token_derivation_key: tokens,
             extra_node_environment: environment,

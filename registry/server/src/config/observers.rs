@@ -21,12 +21,18 @@ pub struct ObserverArgs {
     #[arg(long, env = "OBSERVER_TARGET_RPS", value_parser = value::at_least(1_u32))]
     pub observer_target_rps: Option<u32>,
     /// Autoscaling target: CPU usage per observer, in percent of one core; requires MIN_OBSERVERS=1 or more.
-    #[arg(long, env = "OBSERVER_TARGET_CPU", value_parser = value::at_least(1_u32))]
-    pub observer_target_cpu: Option<u32>,
+    #[arg(long = "observer-target-cpu", env = "OBSERVER_TARGET_CPU", value_parser = value::at_least(1_u32))]
+    #[arg(id = "observer_target_cpu", value_name = "OBSERVER_TARGET_CPU")]
+    pub observer_target_cpu_percent: Option<u32>,
     /// Observers are removed once the load has been low for this long.
-    #[arg(long, env = "OBSERVER_COOL_DOWN", default_value = "3m")]
+    #[arg(
+        long = "observer-cool-down",
+        env = "OBSERVER_COOL_DOWN",
+        default_value = "3m"
+    )]
     #[arg(value_parser = value::time_from(Duration::from_secs(1)))]
-    pub observer_cool_down: Duration,
+    #[arg(id = "observer_cool_down", value_name = "OBSERVER_COOL_DOWN")]
+    pub observer_scale_down_delay: Duration,
 }
 
 impl ObserverArgs {
@@ -34,7 +40,7 @@ impl ObserverArgs {
         let min = self.min_observers;
         let max = self.max_observers;
         let reads = self.observer_target_rps.map(LoadTarget::ReadsPerSecond);
-        let cpu = self.observer_target_cpu.map(LoadTarget::CpuPercent);
+        let cpu = self.observer_target_cpu_percent.map(LoadTarget::CpuPercent);
 
         if min > max {
             faults.conflict(
@@ -53,7 +59,7 @@ impl ObserverArgs {
             min_observers: min,
             max_observers: max,
             load_target: reads.or(cpu),
-            scale_down_delay: self.observer_cool_down,
+            scale_down_delay: self.observer_scale_down_delay,
         }
     }
 }

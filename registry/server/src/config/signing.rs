@@ -15,13 +15,14 @@ pub struct SigningArgs {
     /// External signer for the authority key, so that the registry stores no key file. It reads the message from
     /// standard input and writes the signature in hex to standard output.
     #[arg(
-        long,
+        long = "authority-command",
         env = "AUTHORITY_COMMAND",
         value_name = "PROGRAM",
         requires = "authority_public_key"
     )]
     #[arg(add = SecurityMark, add = NonEmptyMark, add = UnusedByLauncherMark::NEEDS_OVERRIDE)]
-    pub authority_command: Option<PathBuf>,
+    #[arg(id = "authority_command")]
+    pub authority_signing_command: Option<PathBuf>,
     /// Public key of the AUTHORITY_COMMAND signer.
     #[arg(
         long,
@@ -37,7 +38,7 @@ pub struct SigningArgs {
 impl SigningArgs {
     /// Returns the program, if the settings name one.
     pub fn command(&self) -> Option<SigningCommand> {
-        let program = self.authority_command.as_deref().map(absolute)?;
+        let program = self.authority_signing_command.as_deref().map(absolute)?;
         let key = self.authority_public_key?;
         Some(SigningCommand::new(program, key))
     }

@@ -16,16 +16,19 @@ fn settings_have_their_expected_defaults() {
     assert_eq!(
         (
             rules.min_validators,
-            rules.genesis_nodes,
+            rules.genesis_node_count,
             rules.default_target_validators,
             rules.max_validators
         ),
         (2, 4, 4, 10)
     );
     assert_eq!(rules.timings.heartbeat_interval, Duration::from_secs(5));
-    assert_eq!(rules.timings.unhealthy_after, Duration::from_secs(15));
+    assert_eq!(
+        rules.timings.unhealthy_after_silence,
+        Duration::from_secs(15)
+    );
     assert_eq!(config.max_reconcile_interval, Duration::from_secs(10));
-    assert!(!rules.open_registration);
+    assert!(!rules.is_registration_open);
     assert!(
         config
             .admin_token_file
@@ -43,7 +46,7 @@ fn settings_have_their_expected_defaults() {
 #[test]
 fn the_number_of_spare_nodes_is_bounded_and_does_not_count_towards_max_nodes() {
     let spares = |count| read(&["--max-nodes", "4", "--spare-nodes", count]);
-    assert_eq!(read(&[]).unwrap().cluster_rules.spare_nodes, 0);
+    assert_eq!(read(&[]).unwrap().cluster_rules.spare_node_count, 0);
     assert_eq!(spares("16").unwrap().cluster_rules.max_live_nodes(), 20);
     for wrong in ["17", "two"] {
         let faults = spares(wrong).unwrap_err().to_string();
@@ -53,7 +56,12 @@ fn the_number_of_spare_nodes_is_bounded_and_does_not_count_towards_max_nodes() {
 
 #[test]
 fn exposed_plain_http_causes_a_warning_unless_it_is_intended() {
-    let warns = |flags: &[&str]| read(flags).unwrap().cluster_rules.exposes_plain_http;
+    let warns = |flags: &[&str]| {
+        read(flags)
+            .unwrap()
+            .cluster_rules
+            .exposes_unconfirmed_plain_http
+    };
     assert!(!warns(&[]));
     assert!(!warns(&["--tls-port", "9443"]));
     for address in ["0.0.0.0", "::", "10.0.0.9"] {
@@ -161,7 +169,7 @@ fn several_docker_hosts_require_the_registry_url_for_nodes_to_be_set() {
     let config = read(&[&engines[..], &url].concat()).unwrap();
     let zones: Vec<String> = config
         .cluster_rules
-        .zones
+        .available_zones
         .iter()
         .map(ToString::to_string)
         .collect();
@@ -237,10 +245,10 @@ fn limits_of_nodes_are_read_with_their_units() {
     ];
     let expected = NodeLimits {
         node_cpus: Some(0.5),
-        node_disk: Some(20 << 30),
+        node_disk_bytes: Some(20 << 30),
         disk_forecast_window: Duration::from_secs(86_400),
-        full_copies: Some(3),
-        process_node_memory: Some(512 << 20),
+        full_history_node_count: Some(3),
+        process_node_memory_bytes: Some(512 << 20),
     };
     assert_eq!(limits(&flags).unwrap(), expected);
     let wrong = [

@@ -27,9 +27,10 @@ pub struct TlsArgs {
     pub tls_bind_addr: IpAddr,
     /// Whether plain HTTP from other machines is intended, if BIND_ADDR permits it: true or false. Unless true,
     /// `/status` shows a warning.
-    #[arg(long, env = "INSECURE_HTTP", default_value = "false", value_name = "BOOL", action = ArgAction::Set)]
+    #[arg(long = "insecure-http", env = "INSECURE_HTTP", default_value = "false", value_name = "BOOL", action = ArgAction::Set)]
     #[arg(value_parser = value::boolean(), add = UnusedByLauncherMark::LISTENER, add = HelmValueMark(""))]
-    pub insecure_http: bool,
+    #[arg(id = "insecure_http")]
+    pub is_remote_plain_http_intended: bool,
 }
 
 impl TlsArgs {

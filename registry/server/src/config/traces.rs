@@ -12,6 +12,11 @@ pub struct TraceArgs {
     #[arg(long, env = "OTEL_EXPORTER_OTLP_ENDPOINT", value_name = "URL", value_parser = endpoint)]
     pub otlp_endpoint: Option<Url>,
     /// Fraction of transactions that managed nodes trace, from 0 to 1, unless NODE_ENV overrides it [default: 1].
-    #[arg(long, env = "OTEL_TRACES_SAMPLER_ARG", value_name = "SHARE")]
-    pub trace_share: Option<String>,
+    #[arg(
+        long = "trace-share",
+        env = "OTEL_TRACES_SAMPLER_ARG",
+        value_name = "SHARE"
+    )]
+    #[arg(id = "trace_share")]
+    pub traced_transaction_fraction: Option<String>,
 }

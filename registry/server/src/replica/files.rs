@@ -71,7 +71,9 @@ async fn refresh(replica: &Replica, http: &reqwest::Client) -> anyhow::Result<()
     }
 
     // The store holds the hash of the genesis only if the genesis is too large for the store.
-    let large_genesis_hash = store.genesis()?.and_then(|genesis| genesis.hash);
+    let large_genesis_hash = store
+        .genesis()?
+        .and_then(|genesis| genesis.full_document_hash);
     let leadership = replica.leadership.borrow().clone();
     match (large_genesis_hash, leadership) {
         (Some(hash), Leadership::Other(active, _)) if !data_dir.join(GENESIS_FILE).exists() => {

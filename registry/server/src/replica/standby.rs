@@ -61,7 +61,7 @@ pub(super) async fn run(
     let router = standby::router(StandbyForwarder {
         http: http.clone(),
         leadership: replica.leadership.subscribe(),
-        halt: replica.chain_halt.subscribe(),
+        chain_halt: replica.chain_halt.subscribe(),
         metrics: replica.metrics.clone(),
         admin_token: replica.access_tokens.admin.clone(),
         read_token: replica.access_tokens.read.clone(),
@@ -89,9 +89,9 @@ pub(super) async fn run(
         replica,
         candidacy: None,
         leaderless_since: None,
-        duplicate_url_since: None,
+        leader_has_same_url_since: None,
         min_campaign_delay,
-        is_store_checked: false,
+        is_store_authority_verified: false,
         store_change_count: changes,
     };
     let elected = stop.run_until_cancelled(standby.await_election()).await;
@@ -111,11 +111,11 @@ struct StandbyReplica<'a> {
     /// Since when this replica has seen no leader.
     leaderless_since: Option<Instant>,
     /// Since when the leader has had this replica's URL, in every poll.
-    duplicate_url_since: Option<Instant>,
+    leader_has_same_url_since: Option<Instant>,
     /// How long the leader key must be vacant before this replica campaigns, at least.
     min_campaign_delay: Duration,
     /// Whether the store is known to belong to this replica's key.
-    is_store_checked: bool,
+    is_store_authority_verified: bool,
     /// The store's count of changes, as seen while another replica was active.
     store_change_count: watch::Sender<u64>,
 }
@@ -130,7 +130,7 @@ impl StandbyReplica<'_> {
                     // Wait out an etcd failure only if this replica has reached the store before.
                     // Otherwise a wrong address or certificate is the more likely cause.
                     Some(cause) if self.has_seen_store() => {
-                        self.duplicate_url_since = None;
+                        self.leader_has_same_url_since = None;
                         self.replica.publish(Leadership::Unknown(cause.clone()));
                     }
                     _ => return Err(error),
@@ -151,15 +151,17 @@ impl StandbyReplica<'_> {
         let asked_ms = wall_ms();
         let roster = ReplicaRoster::read(&replica.etcd).await?;
         roster.store_head.check(&replica.etcd)?;
-        if !self.is_store_checked {
+        if !self.is_store_authority_verified {
             // Check the store before the witness records it as this chain's store.
             replica.check_store(&Store::shared(SharedTables::load(&replica.etcd).await?))?;
-            self.is_store_checked = true;
+            self.is_store_authority_verified = true;
         }
 
         // Observe the store before announcing this replica: the write with which the active replica
         // answers the announcement must come after the observation.
-        replica.witness_file.observe(roster.position, asked_ms)?;
+        replica
+            .witness_file
+            .observe(roster.store_position, asked_ms)?;
 
         let own_lease = self.candidacy.as_ref().map(Candidacy::lease);
         let other_leader = roster
@@ -169,7 +171,7 @@ impl StandbyReplica<'_> {
             .as_ref()
             .is_some_and(|leader| leader.announcement.url == replica.announcement.url);
         if !leader_has_own_url {
-            self.duplicate_url_since = None;
+            self.leader_has_same_url_since = None;
         }
 
         // Publish the leadership only after the writes below. While etcd refuses writes, the
@@ -177,7 +179,7 @@ impl StandbyReplica<'_> {
         let mut leadership = Leadership::Vacant;
         if let Some(leader) = &other_leader {
             leadership = self.follow(leader)?;
-            let seen = roster.store_head.changes;
+            let seen = roster.store_head.change_batch_count;
             self.store_change_count
                 .send_if_modified(|known| std::mem::replace(known, seen) != seen);
         }
@@ -217,7 +219,9 @@ impl StandbyReplica<'_> {
         // A leader without a URL is an operator's command. A leader with this replica's URL is this
         // replica before a restart or reboot, until the old lease expires.
         if other.url.is_empty() || other.url == own.url {
-            let since = self.duplicate_url_since.get_or_insert_with(Instant::now);
+            let since = self
+                .leader_has_same_url_since
+                .get_or_insert_with(Instant::now);
             ensure!(
                 other.url.is_empty() || since.elapsed() < DUPLICATE_URL_TIMEOUT,
                 "the active replica announces {} too; give each one its own REPLICA_URL",
@@ -234,17 +238,17 @@ impl StandbyReplica<'_> {
 
         // The leader has changed, so compare its settings with this replica's.
         ensure!(
-            own.runtime == other.runtime,
+            own.node_runtime_name == other.node_runtime_name,
             "replicas must manage the same nodes, but this one has RUNTIME {} and the active one, {url}, has {}; use none, \
              kubernetes or DOCKER_HOSTS on all",
-            own.runtime,
-            other.runtime
+            own.node_runtime_name,
+            other.node_runtime_name
         );
         ensure!(
-            own.machine == other.machine || !is_loopback(url.as_str()),
+            own.machine_id == other.machine_id || !is_loopback(url.as_str()),
             "the active replica is on another machine, but announces {url}; set TLS_PORT and REPLICA_URL on every replica"
         );
-        if own.tokens != other.tokens {
+        if own.access_tokens_digest != other.access_tokens_digest {
             tokio::spawn(check_tokens(
                 client(self.replica)?,
                 url,

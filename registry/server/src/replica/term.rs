@@ -66,7 +66,7 @@ pub(super) async fn run(
         term_ended: ended.clone(),
         shutdown: stop.clone(),
         replicas: members.subscribe(),
-        last_input_at: last_input_at.clone(),
+        last_registry_input_at: last_input_at.clone(),
     };
 
     let holding = async {
@@ -161,7 +161,7 @@ struct ActiveReplicaTerm {
     replicas: watch::Receiver<Vec<LiveReplica>>,
     etcd_probe: watch::Receiver<StoreProbe>,
     /// When the registry last took an input.
-    last_input_at: watch::Sender<Instant>,
+    last_registry_input_at: watch::Sender<Instant>,
 }
 
 impl ActiveReplicaTerm {
@@ -240,7 +240,7 @@ impl ActiveReplicaTerm {
 
             let statuses = members.iter().map(|member| ReplicaStatus {
                 url: member.announcement.url.clone(),
-                active: member.lease == self.lease_id,
+                is_active: member.lease == self.lease_id,
             });
             let (probed, etcd_members) = self.etcd_probe.borrow().clone();
             let control = ControlPlane {
@@ -252,7 +252,7 @@ impl ActiveReplicaTerm {
                 .note(move |core| core.monitoring().set_control_plane(control))
                 .await;
 
-            self.last_input_at.send_replace(Instant::now());
+            self.last_registry_input_at.send_replace(Instant::now());
             known_members = members;
         }
         Ok(())

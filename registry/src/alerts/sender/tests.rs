@@ -63,7 +63,7 @@ async fn sent(answers: &[StatusCode], alerts: Vec<Alert>) -> Vec<Value> {
         proxy: None,
         format: AlertFormat::Json,
         min_severity: Severity::Info,
-        timer_divisor: 1,
+        test_delay_divisor: 1,
     };
     let (queue, queued) = mpsc::channel(8);
     for alert in alerts {
@@ -139,7 +139,7 @@ async fn the_oldest_of_the_least_severe_alerts_is_dropped_when_the_queue_is_full
         proxy: None,
         format: AlertFormat::Json,
         min_severity: Severity::Info,
-        timer_divisor: 1,
+        test_delay_divisor: 1,
     });
     let (sender, metrics, mut waiting) = (sender.unwrap(), Metrics::new(), Vec::new());
     let critical = alert("quorum_lost", AlertStatus::Firing, Severity::Critical);
@@ -168,7 +168,7 @@ async fn a_delivery_error_does_not_reveal_the_secret_webhook_url() {
         proxy: None,
         format: AlertFormat::Slack,
         min_severity: Severity::Info,
-        timer_divisor: 1,
+        test_delay_divisor: 1,
     });
     let error = sender.unwrap().post(Vec::new()).await.unwrap_err();
     assert!(error.is_retryable(), "{error}");

@@ -18,10 +18,10 @@ async fn a_node_is_asked_at_its_next_address_if_one_does_not_answer() {
     let ticket = SnapshotReadTicket {
         genesis_hash: Hash([7; 32]),
         readable_node_key: KeyPair::from_seed(&[1; 32]).public(),
-        issued_ms: 1,
+        issued_at_unix_ms: 1,
         includes_old_blocks: true,
         max_cpu_percent: DEFAULT_CPU_PERCENT,
-        appointment: None,
+        authority_appointment: None,
         signature: Signature::MISSING,
     };
 

@@ -5,7 +5,7 @@ fn snapshot(events: impl IntoIterator<Item = u64>) -> LiveFeedSnapshot {
     LiveFeedSnapshot {
         events: events.map(|id| (id, id.to_string().into())).collect(),
         leader_event_ids: VecDeque::new(),
-        status: "status".into(),
+        encoded_status: "status".into(),
     }
 }
 

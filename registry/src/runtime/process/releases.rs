@@ -26,14 +26,14 @@ pub(super) struct ReleaseCopies {
     dir: PathBuf,
     /// The releases whose last copy failed, so that each failure is logged once. This lock also
     /// serialises changes to the directory.
-    failed_releases: Mutex<BTreeSet<PathBuf>>,
+    releases_with_failed_copy: Mutex<BTreeSet<PathBuf>>,
 }
 
 impl ReleaseCopies {
     pub(super) fn new(dir: PathBuf) -> Self {
         Self {
             dir,
-            failed_releases: Mutex::default(),
+            releases_with_failed_copy: Mutex::default(),
         }
     }
 
@@ -50,7 +50,7 @@ impl ReleaseCopies {
     /// Brings the copy of a release up to date. A failure is only logged, because the original
     /// still works.
     pub(super) fn keep(&self, release: &Path) {
-        let mut failed = self.failed_releases.lock();
+        let mut failed = self.releases_with_failed_copy.lock();
         match self.refresh(release) {
             Ok(()) => {
                 failed.remove(release);
@@ -65,7 +65,7 @@ impl ReleaseCopies {
 
     /// Deletes the oldest copies, but never that of `current`.
     pub(super) fn prune(&self, current: Option<&Path>) {
-        let _guard = self.failed_releases.lock();
+        let _guard = self.releases_with_failed_copy.lock();
         let current = current.map(|release| self.dir_of(release));
         let entries = fs::read_dir(&self.dir).into_iter().flatten().flatten();
         let mut others: Vec<_> = entries

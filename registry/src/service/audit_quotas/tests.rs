@@ -35,7 +35,7 @@ fn a_flood_of_calls_evicts_only_audit_entries_of_the_same_caller_and_outcome() {
         let flood = (100..5_200).map(|id| entry(id, "bob", status, UNIX_EPOCH));
         let removed: Vec<u64> = flood
             .flat_map(|event| quotas.admit(&event, UNIX_EPOCH))
-            .map(|key| key.id)
+            .map(|key| key.event_id)
             .collect();
 
         assert_eq!(removed[..2], [displaced, 100]);
@@ -61,6 +61,9 @@ fn each_new_audit_entry_evicts_up_to_two_expired_entries_of_any_caller() {
     ] {
         let now = UNIX_EPOCH + age;
         let removed = quotas.admit(&entry(id, "bob", 202, now), now);
-        assert_eq!(Vec::from_iter(removed.iter().map(|key| key.id)), expected);
+        assert_eq!(
+            Vec::from_iter(removed.iter().map(|key| key.event_id)),
+            expected
+        );
     }
 }

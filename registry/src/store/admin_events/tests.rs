@@ -9,9 +9,9 @@ fn write_calls(store: &mut Store, ids: impl IntoIterator<Item = u64>) {
         ..event(id)
     };
     let change = AuditTrailChange {
-        written: ids.into_iter().map(call).collect(),
-        removed: Vec::new(),
-        needs_backup: true,
+        written_entries: ids.into_iter().map(call).collect(),
+        removed_keys: Vec::new(),
+        needs_registry_backup: true,
     };
     store.write(&StoreWrite::AuditTrail(change)).unwrap();
 }

@@ -26,13 +26,13 @@ fn filled(dir: &Path) -> Store {
         let start = stored.next_start(StartId([id; 16]), 5);
         store.write(&StoreWrite::Start(start.clone())).unwrap();
         let ballot = Ballot {
-            registry_start: start.start(),
-            attempt: 1,
+            opening_registry_run: start.start(),
+            attempt_number: 1,
         };
         let ledger = stored.ballot_state.with_intent(RecoveryIntent {
             ballot,
             seal_through_epoch: axolotl_common::Epoch(0),
-            has_ordered_seal: false,
+            has_ordered_validators_to_seal: false,
             is_checking_for_unsealed_quorum: false,
             assumes_honest_survivors: false,
             accepts_block_loss: false,
@@ -97,7 +97,7 @@ fn restoring_a_copy_with_a_newer_format_or_an_unknown_table_is_refused() {
     let (from, to) = (dir.path().join("from"), dir.path().join("to"));
     let copy = filled(&from).copy().unwrap();
     let newer = StoreCopy {
-        format: FORMAT + 1,
+        layout_version: FORMAT + 1,
         ..copy.clone()
     };
     let error = Store::restore(&to, &newer).unwrap_err();

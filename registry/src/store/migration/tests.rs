@@ -45,7 +45,10 @@ fn a_migration_that_is_interrupted_at_any_point_loses_no_data() {
     let (stored, events, id) = &expected;
     assert_eq!(id, "40664e45216ce996");
     assert_eq!(
-        (stored.epoch_state.in_force, stored.epoch_records.len()),
+        (
+            stored.epoch_state.epoch_in_force,
+            stored.epoch_records.len()
+        ),
         (Epoch(1), 1)
     );
     assert_eq!(events.last().unwrap().id, 4_294_967_356);

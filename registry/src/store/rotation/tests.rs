@@ -69,7 +69,7 @@ fn formed() -> (TempDir, Store) {
         )]),
         StoreWrite::Genesis(Box::new(StoredGenesis {
             document: document.value().clone(),
-            hash: None,
+            full_document_hash: None,
             genesis_epoch_record: document.first_epoch_record().with_signature(signature),
         })),
     ] {
@@ -133,9 +133,9 @@ fn a_key_rotation_keeps_the_lease_only_if_the_replica_has_missed_no_etcd_write()
         for (last_write, at_ms) in [(1, 0), (2, 5_000), (last_write, 65_000)] {
             let position = StorePosition {
                 etcd_cluster_id: 1,
-                created_ms: 0,
+                store_created_unix_ms: 0,
                 last_write_revision: last_write,
-                has_chain: true,
+                has_genesis: true,
             };
             witness.observe(position, at_ms..at_ms).unwrap();
         }
@@ -193,8 +193,8 @@ fn a_pending_epoch_record_or_a_recovery_prevents_a_key_rotation() {
     let ((_dir, mut store), none, new) =
         (formed(), InstalledAuthority::default(), appointment(11, 1));
     let epoch = StoredEpochState {
-        in_force: Epoch(0),
-        pending: Some(Epoch(1)),
+        epoch_in_force: Epoch(0),
+        pending_epoch: Some(Epoch(1)),
     };
     store.write(&StoreWrite::Epoch(epoch)).unwrap();
     assert!(matches!(
@@ -204,7 +204,7 @@ fn a_pending_epoch_record_or_a_recovery_prevents_a_key_rotation() {
     let open = RecoveryBallotState::default().with_intent(RecoveryIntent {
         ballot: store.lease().unwrap().unwrap(),
         seal_through_epoch: Epoch(0),
-        has_ordered_seal: true,
+        has_ordered_validators_to_seal: true,
         is_checking_for_unsealed_quorum: false,
         assumes_honest_survivors: false,
         accepts_block_loss: false,

@@ -49,7 +49,7 @@ impl EtcdTermWriter {
         let requested_at_ms = wall_ms();
 
         let head = Head {
-            after: (self.lease, last_write),
+            writer_lease_and_previous_revision: (self.lease, last_write),
             ..head
         };
         ops.push(EtcdOperation::put(HEAD, encode(&head)));

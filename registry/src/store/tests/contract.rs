@@ -37,8 +37,8 @@ fn writes() -> Vec<StoreWrite> {
         Box::new(record.sign(&chain, &authority))
     };
     let epoch = |number| StoredEpochState {
-        in_force: Epoch(number),
-        pending: None,
+        epoch_in_force: Epoch(number),
+        pending_epoch: None,
     };
     let node = |number: u8| {
         let member = Member {
@@ -51,22 +51,22 @@ fn writes() -> Vec<StoreWrite> {
     let managed = |number| StoredManagedNode::new(number, InstanceOrigin::Registry);
     let genesis = Box::new(StoredGenesis {
         document: serde_json::json!({ "chainId": 7 }),
-        hash: None,
+        full_document_hash: None,
         genesis_epoch_record: *signed(0),
     });
     let ballot = |attempt| Ballot {
-        registry_start: start(1, 1),
-        attempt,
+        opening_registry_run: start(1, 1),
+        attempt_number: attempt,
     };
     let record = |counter| StoredRegistryStart {
         start_number: counter,
-        id: StartId([counter as u8; 16]),
-        at_ms: counter,
+        random_id: StartId([counter as u8; 16]),
+        started_at_ms: counter,
     };
     let statement = |sealed| {
         let statement = SealStatement {
             author: authority.public(),
-            volume: VolumeId([9; 16]),
+            volume_id: VolumeId([9; 16]),
             sealed_epoch: Epoch(sealed),
             ballot: ballot(1),
             head_height: Height(0),
@@ -88,17 +88,17 @@ fn writes() -> Vec<StoreWrite> {
         configured_validators_at_request: 4,
     };
     let kept = |number| KeptData {
-        archive: false,
+        was_archive_node: false,
         node: NodeId::numbered(number),
-        voted: true,
-        conflict: false,
-        head: Height(9),
-        oldest: Height(3),
-        removed_ms: 5,
-        key_destroyed: false,
-        release: Release::Time,
-        ordered: None,
-        disk: None,
+        was_validator: true,
+        contradicts_authority_record: false,
+        head_height: Height(9),
+        oldest_held_height: Height(3),
+        removed_at_unix_ms: 5,
+        is_key_destroyed: false,
+        operator_release_state: Release::Time,
+        ordered_step: None,
+        file_system_id: None,
     };
     let vote = |block| {
         let vote = Vote {
@@ -141,10 +141,10 @@ fn writes() -> Vec<StoreWrite> {
         StoreWrite::DataErased(NodeId::numbered(2)),
         StoreWrite::Equivocation(Box::new(equivocation)),
         StoreWrite::LostVotesSwap(UnheardValidatorReplacement {
-            replaced: PublicKey([1; 32]),
+            replaced_validator_key: PublicKey([1; 32]),
             replaced_node_incarnation: 3,
-            successor: PublicKey([2; 32]),
-            at_ms: 7,
+            successor_key: PublicKey([2; 32]),
+            decided_at_ms: 7,
         }),
         StoreWrite::ValidatorTarget(target),
         StoreWrite::Observers(2),
@@ -154,7 +154,7 @@ fn writes() -> Vec<StoreWrite> {
         StoreWrite::AcceptedLoss(
             axolotl_registry_core::features::history::types::AcceptedLoss {
                 blocks: axolotl_common::BlockRanges::of(Height(1), Height(9)),
-                restart: Epoch(3),
+                last_included_restore_epoch: Epoch(3),
             },
         ),
         StoreWrite::Maintenance(serde_json::from_str(RESERVATION).unwrap()),
@@ -195,8 +195,8 @@ fn writes() -> Vec<StoreWrite> {
     // Beyond the bytes and the operations of one transaction in etcd; then the value shrinks again.
     let with_ballots = |count| {
         let ballots = (0..count).map(|counter| Ballot {
-            registry_start: start(counter, 1),
-            attempt: 1,
+            opening_registry_run: start(counter, 1),
+            attempt_number: 1,
         });
         StoreWrite::BallotState(RecoveryBallotState {
             highest_per_registry_start: ballots.collect(),
@@ -259,9 +259,9 @@ pub(super) fn check(mut open: impl FnMut() -> Store) {
 
 fn audit(written: &[u64], removed: &[u64]) -> StoreWrite {
     StoreWrite::AuditTrail(AuditTrailChange {
-        written: written.iter().map(|id| event(*id)).collect(),
-        removed: removed.iter().map(|id| AuditKey::of(&event(*id))).collect(),
-        needs_backup: true,
+        written_entries: written.iter().map(|id| event(*id)).collect(),
+        removed_keys: removed.iter().map(|id| AuditKey::of(&event(*id))).collect(),
+        needs_registry_backup: true,
     })
 }
 

@@ -113,7 +113,7 @@ fn only_the_latest_elected_replica_can_write_to_etcd_and_a_large_batch_is_atomic
         let before: Vec<u64> = values(&store);
         let writer = fixture.elect();
         let tables = fixture.load().superseding().failing_after(round);
-        let created_ms = tables.position().created_ms;
+        let created_ms = tables.position().store_created_unix_ms;
         let mut store = Store::shared(tables.written_by(writer));
         assert!(store.commit(batch).is_err());
         let after = values(&Store::shared(fixture.load()));
@@ -122,7 +122,7 @@ fn only_the_latest_elected_replica_can_write_to_etcd_and_a_large_batch_is_atomic
             "{round}: {after:?}"
         );
         outcomes.push(after != before);
-        let is_superseded = fixture.load().position().created_ms > created_ms;
+        let is_superseded = fixture.load().position().store_created_unix_ms > created_ms;
         assert_eq!(is_superseded, after != before, "{round}");
         let mut next = fixture.open();
         next.touch().unwrap();

@@ -19,7 +19,7 @@ fn of_chain(home: &TempDir, name: &str) -> Store {
     let record = EpochRecord::genesis(&chain, Vec::new());
     let genesis = StoredGenesis {
         document: serde_json::json!({ "name": name }),
-        hash: None,
+        full_document_hash: None,
         genesis_epoch_record: record.sign(&chain, &KeyPair::from_seed(&[9; 32])),
     };
     store
@@ -28,8 +28,8 @@ fn of_chain(home: &TempDir, name: &str) -> Store {
     let start = begin_start(&mut store, StartId([1; 16]), 5).start();
     store
         .set_lease(Ballot {
-            registry_start: start,
-            attempt: 0,
+            opening_registry_run: start,
+            attempt_number: 0,
         })
         .unwrap();
     store
@@ -46,7 +46,10 @@ fn an_interrupted_store_transfer_can_be_resumed_and_never_leaves_two_usable_stor
         assert!(matches!(error, StoreError::Injected(_)), "{error}");
         assert!(target.check_usable().is_err());
 
-        (source.fail_from_write_count, target.fail_from_write_count) = (None, None);
+        (
+            source.injected_failure_from_write,
+            target.injected_failure_from_write,
+        ) = (None, None);
         transfer(&mut source, &mut target).unwrap();
         assert_eq!(target.load().unwrap(), expected);
         assert_eq!(target.lease().unwrap(), None);

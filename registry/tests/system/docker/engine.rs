@@ -88,12 +88,12 @@ pub(crate) fn options(name: &str) -> DockerOptions {
         image_id_file: std::env::temp_dir().join(format!("{name}image")),
         token_derivation_key: TokenDerivationKey::derive(&KeyPair::from_seed(&[9; 32])),
         name_prefix: name.to_owned(),
-        store_id: format!("{name}store"),
+        registry_store_id: format!("{name}store"),
         registry_url: "http://registry:9090".to_owned(),
         first_p2p_port: ports::reserve_span().unwrap(),
         first_rpc_port: ports::reserve_span().unwrap(),
         memory_limit_bytes: 128 << 20,
-        cpu_limit: None,
+        cpu_limit_cores: None,
         node_files: Vec::new(),
         extra_node_environment: Vec::new(),
     }
@@ -157,8 +157,8 @@ impl Bench {
         let name = format!("{}filter.sock", bench.options.name_prefix);
         let listen = std::env::temp_dir().join(name);
         let args = DockerFilterArgs {
-            listen: listen.clone(),
-            engine: SOCKET.into(),
+            listen_socket: listen.clone(),
+            docker_engine_socket: SOCKET.into(),
             docker_network: bench.network().to_owned(),
         };
         tokio::spawn(async move { docker_filter::run(&args).await.unwrap() });
@@ -289,7 +289,7 @@ impl Bench {
     /// A container of this registry that was made and not started.
     pub(crate) fn half_made(&self, node: &str) {
         let [network, label] = self.labels(node);
-        let store = format!("org.axolotl.store={}", self.options.store_id);
+        let store = format!("org.axolotl.store={}", self.options.registry_store_id);
         docker(&[
             "create",
             "--name",

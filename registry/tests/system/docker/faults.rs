@@ -116,7 +116,7 @@ async fn a_failed_recreation_is_not_reported_as_a_removal() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("token");
     bench.options.node_files.push(NodeFile {
-        variable_name: "RPC_TOKEN_FILE".to_owned(),
+        environment_variable_name: "RPC_TOKEN_FILE".to_owned(),
         source_path: path.clone(),
         is_hot_reloaded: true,
     });
@@ -228,7 +228,10 @@ async fn a_full_volume_is_a_failed_start() {
         "--opt=o=size=8k,uid=65532",
         "--label=org.axolotl.node=node5",
         &format!("--label=org.axolotl.network={}", bench.network()),
-        &format!("--label=org.axolotl.store={}", bench.options.store_id),
+        &format!(
+            "--label=org.axolotl.store={}",
+            bench.options.registry_store_id
+        ),
         &bench.name("tiny"),
     ]);
     let instance = bench.runtime.spawn(&spec(5)).await.unwrap();

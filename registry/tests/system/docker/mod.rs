@@ -326,7 +326,7 @@ async fn a_registry_with_a_new_database_reuses_a_nodes_volume_and_never_deletes_
     let volume = bench.volumes();
     docker(&["rm", "-f", &bench.name("node5")]);
 
-    bench.options.store_id = "adopted".to_owned();
+    bench.options.registry_store_id = "adopted".to_owned();
     bench.restart().await;
     assert_eq!(
         bench.runtime.chain_data().await.unwrap(),

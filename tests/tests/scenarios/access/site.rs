@@ -222,14 +222,14 @@ impl Site {
 
     async fn register(&self, credential: Credential) -> anyhow::Result<()> {
         let body = serde_json::to_string(&RegisterRequest {
-            node_id: Some(credential.label()),
+            requested_node_id: Some(credential.label()),
             wants_first_genesis_seat: false,
             role: Role::Observer,
             volume_id: VolumeId([credential as u8; 16]),
-            incarnation: 1,
-            process_id: ProcessId([credential as u8; 16]),
+            node_start_count: 1,
+            random_run_id: ProcessId([credential as u8; 16]),
             genesis_hash: None,
-            epoch: None,
+            next_block_epoch: None,
             p2p_addresses: vec![format!("/ip4/127.0.0.1/tcp/{}", free_port()?)],
             http_url: format!("http://127.0.0.1:{}", free_port()?),
             rpc_url: format!("http://127.0.0.1:{}", free_port()?),

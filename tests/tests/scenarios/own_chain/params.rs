@@ -85,7 +85,7 @@ mod system {
         /// Sets values that need no approval.
         async fn set(&self, values: &str) -> anyhow::Result<ChainParams> {
             self.params(&format!("set {values}")).await?;
-            Ok(self.settled().await?.in_force)
+            Ok(self.settled().await?.params_in_force)
         }
 
         /// Sets values that the validators refuse until the offline key approves.
@@ -102,7 +102,10 @@ mod system {
                         .await?;
                     let changes: Vec<PendingRecordReport> = serde_json::from_str(&changes)?;
                     let change = changes.last().context("none")?;
-                    let code = change.waits_for.as_ref().map(|why| why.code.as_str());
+                    let code = change
+                        .reason_not_voting_yet
+                        .as_ref()
+                        .map(|why| why.code.as_str());
                     ensure!(
                         change.params_change.is_some() && code == Some("approval_needed"),
                         "{change:?}"
@@ -121,7 +124,7 @@ mod system {
                 .await?;
             let approve = format!("{approve} offline.key --rpc {node}");
             self.machine.type_in(&approve).await?;
-            Ok(self.settled().await?.in_force)
+            Ok(self.settled().await?.params_in_force)
         }
 
         /// Sends a transaction of [`USER`], and returns its receipt.

@@ -56,11 +56,11 @@ async fn voters(
     wait::until_polling("the validators", START, POLL, async || {
         let status: StatusResponse = machine.cluster.get("/status").await?;
         let nodes = status.nodes.values();
-        let voting =
-            nodes.filter(|node| node.voting && node.is_healthy && Some(node.id.as_str()) != gone);
+        let voting = nodes
+            .filter(|node| node.is_voting && node.is_healthy && Some(node.id.as_str()) != gone);
         let ids: BTreeSet<_> = voting.map(|node| node.peer_id.clone()).collect();
         ensure!(
-            ids.len() == count && status.target_nodes == count,
+            ids.len() == count && status.target_validators == count,
             "{status:?}"
         );
         Ok(ids)

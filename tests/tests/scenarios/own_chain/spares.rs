@@ -26,7 +26,7 @@ mod system {
             let labels = |role| {
                 let nodes = status.nodes.values().filter(|node| node.role == role);
                 let fit = nodes
-                    .filter(|node| node.is_healthy && node.voting == (role == Role::Validator));
+                    .filter(|node| node.is_healthy && node.is_voting == (role == Role::Validator));
                 let labels = fit.map(|node| node.id.to_string());
                 labels
                     .filter(|label| !gone.contains(&label.as_str()))

@@ -99,7 +99,7 @@ async fn a_forbidden_sender_is_refused_at_once_and_every_node_reports_a_dropped_
         .await?
         .nodes
         .values()
-        .filter(|node| node.voting)
+        .filter(|node| node.is_voting)
     {
         let node = JsonRpcClient::new(&node.rpc_url, CALL)?;
         wait::until("the transaction to spread", START, async || {
@@ -166,7 +166,7 @@ async fn a_flood_of_refused_senders_does_not_block_other_transfers() -> anyhow::
     let node = status
         .nodes
         .values()
-        .find(|node| node.voting)
+        .find(|node| node.is_voting)
         .context("no validator")?;
     let node = JsonRpcClient::new(&node.rpc_url, CALL)?;
     let stranger = SigningAccount::random();

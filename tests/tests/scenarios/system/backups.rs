@@ -141,7 +141,11 @@ async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()
     );
     let after = shell.status().await?;
     let starts = |status: &StatusResponse| -> Vec<u64> {
-        status.nodes.values().map(|node| node.incarnation).collect()
+        status
+            .nodes
+            .values()
+            .map(|node| node.node_start_count)
+            .collect()
     };
     ensure!(
         (after.epoch, starts(&after)) == (before.epoch, starts(&before)),
@@ -279,7 +283,10 @@ async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -
             .warnings
             .iter()
             .all(|warning| !warning.code.starts_with("backup"));
-        ensure!(status.backup.is_some() && is_quiet, "{status:?}");
+        ensure!(
+            status.newest_verified_backup.is_some() && is_quiet,
+            "{status:?}"
+        );
         let young = monitoring
             .query("axolotl_registry_backup_age_seconds < 600")
             .await?;

@@ -38,7 +38,7 @@ fn numbers(text: &str) -> impl Iterator<Item = u8> {
 
 /// Returns each voting node with its owner, as `node1:org1`, by owner.
 fn voters(status: &StatusResponse) -> String {
-    let voting = status.nodes.values().filter(|node| node.voting);
+    let voting = status.nodes.values().filter(|node| node.is_voting);
     let mut voters: Vec<_> = voting
         .map(|node| (node.owner.as_ref().map(ToString::to_string), &node.id))
         .collect();
@@ -81,8 +81,9 @@ impl Consortium {
     /// Waits until exactly these nodes hold the seats and vote.
     async fn seated(&self, expected: &str) -> anyhow::Result<StatusResponse> {
         let seats = expected.split(' ').count();
-        let is_seated =
-            |status: &StatusResponse| voters(status) == expected && status.target_nodes == seats;
+        let is_seated = |status: &StatusResponse| {
+            voters(status) == expected && status.target_validators == seats
+        };
         self.until(expected, is_seated).await
     }
 
@@ -162,14 +163,15 @@ impl Consortium {
             .await?;
         let params = later.params.context("no parameters")?;
         ensure!(
-            params.pending_record.is_some() && params.in_force.gas_limit != GAS_LIMIT,
+            params.pending_record.is_some() && params.params_in_force.gas_limit != GAS_LIMIT,
             "{params:?}"
         );
         self.approve("3", &approve).await?;
         self.has_gas_limit(1).await?;
         let is_set = |status: &StatusResponse| {
             status.params.as_ref().is_some_and(|params| {
-                params.in_force.gas_limit == GAS_LIMIT && params.in_force.block_reward.0 == 0
+                params.params_in_force.gas_limit == GAS_LIMIT
+                    && params.params_in_force.block_reward.0 == 0
             })
         };
         self.until("the new gas limit", is_set).await.map(drop)

@@ -78,7 +78,8 @@ fn complete(status: &StatusResponse) -> Vec<u64> {
         .nodes
         .values()
         .filter(|node| node.keeps_every_block && node.is_healthy);
-    let complete = copies.filter(|node| node.oldest_block == status.genesis_height.first_block());
+    let complete =
+        copies.filter(|node| node.oldest_held_block == status.genesis_height.first_block());
     complete.filter_map(|node| node.id.number()).collect()
 }
 
@@ -132,7 +133,7 @@ async fn outgrow_budget(mut machine: Machine, flags: &[&str]) -> anyhow::Result<
         status
             .nodes
             .values()
-            .any(|node| node.oldest_block.0 > height)
+            .any(|node| node.oldest_held_block.0 > height)
     })
     .await?;
     let copies = complete(&status);
@@ -164,7 +165,7 @@ async fn outgrow_budget(mut machine: Machine, flags: &[&str]) -> anyhow::Result<
     // The supervisor starts the registry again.
     processes::kill(machine.pid("axolotl-registry")?).await?;
     let status = status_until(&machine, "the registry to return", |status| {
-        status.consensus_possible && status.healthy_nodes == 3
+        status.is_consensus_possible && status.healthy_nodes == 3
     })
     .await?;
     ensure!(complete(&status) == copies, "{status:?}");

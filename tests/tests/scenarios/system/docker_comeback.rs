@@ -56,7 +56,7 @@ async fn stopped_containers_come_back_and_a_lost_store_creates_no_second_chain()
     }
     for label in STOPPED {
         cluster
-            .wait_node(label, "to run", |node| node.incarnation >= 3)
+            .wait_node(label, "to run", |node| node.node_start_count >= 3)
             .await?;
     }
     at_rest(&cluster).await?;

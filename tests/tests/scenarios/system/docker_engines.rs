@@ -36,7 +36,7 @@ async fn until(
         let ask = "axolotl status --json --registry http://127.0.0.1:9090";
         let status = machines.run(REGISTRY, ask).await?;
         let status: StatusResponse = serde_json::from_str(&status)?;
-        let voting = status.nodes.values().filter(|node| node.voting).count();
+        let voting = status.nodes.values().filter(|node| node.is_voting).count();
         let zones = status.zones.as_ref().context("no zones")?;
         let seen = format!("{voting} vote, {zones:?}, {:?}", status.planned_work);
         ensure!(voting == 4 && wanted(zones), "{seen}");
@@ -76,7 +76,7 @@ async fn stop_a_reserved_zone(machines: &Machines) -> anyhow::Result<()> {
         after.epoch == before.epoch && after.nodes.keys().eq(before.nodes.keys()),
         "a replacement: {after:?}"
     );
-    ensure!(after.nodes.values().all(|node| node.voting), "{after:?}");
+    ensure!(after.nodes.values().all(|node| node.is_voting), "{after:?}");
     Ok(())
 }
 
@@ -93,7 +93,7 @@ async fn reserve_a_full_zone(machines: &Machines, status: StatusResponse) -> any
     let outside = ready
         .nodes
         .values()
-        .filter(|node| node.voting && node.zone.as_ref() != Some(&zone));
+        .filter(|node| node.is_voting && node.zone.as_ref() != Some(&zone));
     ensure!(outside.count() >= ready.quorum, "{:?}", ready.zones);
     maintenance(machines, &format!("end {zone}"))
         .await

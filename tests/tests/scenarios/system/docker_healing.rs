@@ -155,7 +155,7 @@ async fn a_crashed_container_votes_again_and_the_third_time_is_replaced() -> any
     let cluster = DockerCluster::start_behind_filter().await?;
     let traffic = cluster.load(2).await?;
     for crash in 1..=2 {
-        let next = cluster.node("node3").await?.incarnation + 1;
+        let next = cluster.node("node3").await?.node_start_count + 1;
         let begun = Instant::now();
         cluster.crash("node3").await?;
         cluster.wait_voting("node3", next, limit(BACK)).await?;

@@ -150,8 +150,8 @@ async fn crash_a_pod(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result
     let (label, pod) = before.first_key_value().context("no validator")?;
     let start_that_votes = async || {
         let mut nodes = cluster.status().await?.nodes.into_values();
-        let node = nodes.find(|node| node.id.as_str() == label && node.voting);
-        anyhow::Ok(node.context("it does not vote")?.incarnation)
+        let node = nodes.find(|node| node.id.as_str() == label && node.is_voting);
+        anyhow::Ok(node.context("it does not vote")?.node_start_count)
     };
     let killed = wait::until_polling("its vote", AGAIN, POLL, &start_that_votes).await?;
     let began = Instant::now();
@@ -440,7 +440,7 @@ async fn upgrade(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()>
         let start = ["upgrade", "start", NEXT_RELEASE];
         cluster.operate(&start).await?;
         wait::until_polling("the upgrade", 2 * AGAIN, POLL, async || {
-            let upgrade = cluster.status().await?.upgrade;
+            let upgrade = cluster.status().await?.latest_upgrade;
             let upgrade = upgrade.context("no upgrade")?;
             ensure!(upgrade.phase == UpgradePhase::Completed, "{upgrade:?}");
             Ok(())

@@ -117,7 +117,7 @@ async fn shown_as_not_voting(
             .voting_fault
             .clone()
             .with_context(|| format!("{node:?}"))?;
-        ensure!(!node.voting, "{node:?}");
+        ensure!(!node.is_voting, "{node:?}");
         Ok(symptom)
     })
     .await?;
@@ -149,7 +149,7 @@ async fn a_validator_whose_votes_are_lost_is_shown_as_not_voting() -> anyhow::Re
     let begun = Instant::now();
     wait::until("a while in which it counts as voting", AGAIN, async || {
         let node = cluster.node(lost).await?;
-        assert!(node.voting && node.voting_fault.is_none(), "{node:?}");
+        assert!(node.is_voting && node.voting_fault.is_none(), "{node:?}");
         ensure!(
             begun.elapsed() > SHOWN + Duration::from_secs(5),
             "not long enough yet"
@@ -167,9 +167,9 @@ async fn a_validator_whose_votes_are_lost_is_shown_as_not_voting() -> anyhow::Re
     cluster.cut_from(lost, &others).await?;
     shown_as_not_voting(&cluster, lost, SHOWN).await?;
     let status = cluster.status().await?;
-    let voting = status.nodes.values().filter(|node| node.voting).count();
+    let voting = status.nodes.values().filter(|node| node.is_voting).count();
     ensure!(
-        voting == 3 && status.consensus_possible,
+        voting == 3 && status.is_consensus_possible,
         "{voting} vote: {status:?}"
     );
     traffic.wait_for_more(20, AGAIN).await?;

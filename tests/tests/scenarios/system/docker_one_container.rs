@@ -78,7 +78,7 @@ async fn a_chain_in_a_single_container_heals_and_is_restored_from_its_backup() -
             status
                 .nodes
                 .values()
-                .filter(|node| node.voting)
+                .filter(|node| node.is_voting)
                 .map(|node| node.id.as_str()),
         );
         ensure!(voters == ["node1", "node3", "node4", "node5"], "{voters:?}");

@@ -192,7 +192,7 @@ async fn standbys(cluster: &DockerCluster, labels: &[String]) -> anyhow::Result<
     for label in labels {
         cluster
             .wait_node(label, "to be a standby", |node| {
-                node.role == Role::Standby && node.is_healthy && !node.voting
+                node.role == Role::Standby && node.is_healthy && !node.is_voting
             })
             .await?;
     }
@@ -325,7 +325,7 @@ async fn three_of_four_stopped_need_no_recovery_when_two_are_back() -> anyhow::R
         ensure!(
             records
                 .iter()
-                .all(|signed| signed.record.handover.is_none()),
+                .all(|signed| signed.record.lost_epoch_handover.is_none()),
             "it was recovered although a quorum was back: {records:?}"
         );
         well_ended(cluster, traffic).await?;
@@ -442,7 +442,7 @@ async fn only_the_half_of_a_partition_with_the_registry_continues() -> anyhow::R
         let what = format!("{} cut off", cut_off.join(", "));
         let found = recovered(&loss, &cluster, &what, &cut_off, &kept[0], RECOVERED_SILENT).await?;
         // What the others finalised before the cut was handed over; since then they finalised nothing.
-        let base = found.record.base_height.0;
+        let base = found.record.starts_after_height.0;
         let theirs = highest(&cluster, &cut_off).await?;
         ensure!(theirs <= base, "{cut_off:?} are at {theirs}, above {base}");
         // Transfers are still handed to all of them.
@@ -573,7 +573,10 @@ async fn wiped_validators_come_back_as_new_nodes() -> anyhow::Result<()> {
         };
         let (most, found) = most_counted(&cluster, epoch, recovery).await?;
         ensure!(most == 2, "{most} were counted as survivors");
-        let handover = found.record.handover.context("nothing is handed over")?;
+        let handover = found
+            .record
+            .lost_epoch_handover
+            .context("nothing is handed over")?;
         let mut authors = handover.seal_statements.iter().map(|s| s.statement.author);
         ensure!(
             authors.all(|author| survivors.contains(&author)),

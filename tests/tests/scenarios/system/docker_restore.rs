@@ -72,7 +72,7 @@ async fn wait_spare(cluster: &DockerCluster) -> anyhow::Result<NodeStatus> {
             "planned: {:?}",
             status.planned_work
         );
-        let voting = status.nodes.values().filter(|node| node.voting).count();
+        let voting = status.nodes.values().filter(|node| node.is_voting).count();
         let (ready, total) = (status.spares.ready_count, status.total_nodes);
         ensure!(
             (voting, ready, total) == (4, 1, 5),

@@ -323,7 +323,7 @@ async fn plain_compose(cluster: &DockerCluster, clone: &Path) -> anyhow::Result<
     ensure!(wait::until("the same chain", START, first_block).await? == block);
     cluster
         .wait("a quorum", START, |status| {
-            status.consensus_possible.then_some(()).context("none")
+            status.is_consensus_possible.then_some(()).context("none")
         })
         .await?;
 

@@ -29,14 +29,20 @@ async fn upgrade(cluster: &DockerCluster, image: &str) -> anyhow::Result<(Upgrad
     let least = Cell::new(NODES.len());
     let what = format!("the upgrade to {image}");
     let status = cluster.wait(&what, OVER, |status| {
-        let voting = status.nodes.values().filter(|node| node.voting).count();
+        let voting = status.nodes.values().filter(|node| node.is_voting).count();
         least.set(least.get().min(voting));
-        let upgrade = status.upgrade.as_ref().context("there is no upgrade")?;
+        let upgrade = status
+            .latest_upgrade
+            .as_ref()
+            .context("there is no upgrade")?;
         let is_open = upgrade.phase.is_active();
         ensure!(!is_open, "{upgrade:?}, plan {:?}", status.planned_work);
         Ok(())
     });
-    let upgrade = status.await?.upgrade.context("there is no upgrade")?;
+    let upgrade = status
+        .await?
+        .latest_upgrade
+        .context("there is no upgrade")?;
     Ok((upgrade, least.get()))
 }
 
@@ -79,7 +85,10 @@ async fn an_upgrade_gives_every_container_the_new_image_or_rolls_back_at_the_fir
     let broken = "axolotl-node:test-broken";
     image(broken, "CMD [\"health\"]").await?;
     let (back, voting) = upgrade(&cluster, broken).await?;
-    let fault = back.fault.as_ref().map(|fault| fault.code.as_str());
+    let fault = back
+        .rollback_or_halt_reason
+        .as_ref()
+        .map(|fault| fault.code.as_str());
     ensure!(
         back.phase == UpgradePhase::RolledBack && fault == Some("release_crashed") && voting >= 3,
         "{back:?}, at least {voting} voted"

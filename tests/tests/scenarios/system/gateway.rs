@@ -40,7 +40,7 @@ async fn replace(cluster: &mut Cluster, label: &str) -> anyhow::Result<()> {
     wait::until(&format!("{label} to be replaced"), REPLACED, async || {
         let validators = this.validators().await?;
         let status: axolotl_common::registry_api::StatusResponse = this.get("/status").await?;
-        let voting = status.nodes.values().filter(|node| node.voting).count();
+        let voting = status.nodes.values().filter(|node| node.is_voting).count();
         ensure!(
             !validators.iter().any(|known| known == label) && voting == validators.len(),
             "{validators:?}, {voting} vote"

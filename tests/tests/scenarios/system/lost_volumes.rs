@@ -46,7 +46,7 @@ async fn validators(hands: &Hands) -> anyhow::Result<Validators> {
 /// The recovery rests on the first two validators alone, and the other two are in it no more.
 fn rests_on_two(record: &SignedRecord, before: &Validators) -> anyhow::Result<()> {
     let record = &record.record;
-    let handover = record.handover.as_ref().context("no recovery")?;
+    let handover = record.lost_epoch_handover.as_ref().context("no recovery")?;
     let authors: BTreeSet<PublicKey> = handover
         .seal_statements
         .iter()
@@ -148,7 +148,10 @@ async fn two_of_four_validators_that_lost_their_consensus_logs_sign_nothing_and_
     wait::until("two unfit nodes, and a warning", AGAIN, async || {
         for label in gone {
             let own = this.own_status(label).await?;
-            ensure!(own.unfit_reason.is_some() && !own.voting, "{own:?}");
+            ensure!(
+                own.unfit_to_vote_reason.is_some() && !own.is_voting,
+                "{own:?}"
+            );
         }
         let status: StatusResponse = this.get("/status").await?;
         let recovery = status.recovery.as_ref().context("nothing is said")?;
@@ -259,7 +262,7 @@ async fn found_out(hands: &Hands, twin: &HandNode, label: &str) -> anyhow::Resul
     ];
     for url in urls {
         let own = hands.cluster.own_status_at(&url).await?;
-        if let Some(why) = own.unfit_reason.filter(|_| !own.voting) {
+        if let Some(why) = own.unfit_to_vote_reason.filter(|_| !own.is_voting) {
             return Ok(format!("{url} says that it is unfit: {why}"));
         }
     }

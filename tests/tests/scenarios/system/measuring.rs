@@ -61,7 +61,11 @@ async fn bench(cluster: &Cluster, arguments: &str) -> anyhow::Result<BenchRunRep
         report.finalised == report.accepted && report.finalised > 0,
         "{report:?}"
     );
-    ensure!(report.accepted == report.offered, "{:?}", report.refusals);
+    ensure!(
+        report.accepted == report.offered_count,
+        "{:?}",
+        report.refusals
+    );
     Ok(report)
 }
 
@@ -97,7 +101,10 @@ async fn every_workload_becomes_final() -> anyhow::Result<()> {
         for name in ["node1", "node2", "node3", "node4", "registry", "bench"] {
             ensure!(names.contains(&name), "no {name} in {names:?}");
         }
-        ensure!(report.signature_limit.nodes == 4, "{report:?}");
+        ensure!(
+            report.signature_limit.nodes_sharing_cores == 4,
+            "{report:?}"
+        );
         let gas_each = report.mgas_per_s * 1e6 / report.finalised_per_s;
         let is_transfer = !load.contains("--workload") || load.contains("transfer");
         ensure!(
@@ -107,7 +114,7 @@ async fn every_workload_becomes_final() -> anyhow::Result<()> {
         if load.contains("--reads") {
             let reads = report.reads.context("there were no reads")?;
             ensure!(
-                reads.failed.is_empty() && reads.latency_ms.len() == 4,
+                reads.failures_by_reason.is_empty() && reads.latency_ms.len() == 4,
                 "{reads:?}"
             );
         }
@@ -152,10 +159,12 @@ async fn every_subscriber_receives_everything_once_and_a_silent_one_is_disconnec
     // Each transfer has a log.
     let least = 50 * (report.finalised + report.blocks) as u64;
     ensure!(
-        received.is_clean() && received.connections == 50 && received.frames >= least,
+        received.is_clean()
+            && received.connections == 50
+            && received.received_notification_count >= least,
         "{least} frames at least: {received:?}"
     );
-    ensure!(received.delay_ms.is_some(), "{received:?}");
+    ensure!(received.notification_delay_ms.is_some(), "{received:?}");
     ensure!(silent.contains("eth_subscription"), "{silent}");
     let (_, reason) = silent.rsplit_once('}').context("no event")?;
     println!("MEASURED a client that reads nothing is cut: {reason:?}");

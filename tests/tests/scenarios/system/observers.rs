@@ -61,7 +61,7 @@ async fn observers_scale_with_the_read_load() -> anyhow::Result<()> {
         let status: StatusResponse = this.get("/status").await?;
         let resources = observers(&status)
             .into_iter()
-            .filter_map(|node| node.resources);
+            .filter_map(|node| node.resource_usage);
         let loads: Vec<ReadLoad> = resources.filter_map(|used| used.read_load).collect();
         let shown = &status.observers;
         let is_grown = loads.len() == MOST && shown.healthy_count == MOST;

@@ -121,7 +121,7 @@ async fn a_chain_with_offline_keys_heals_without_approval_but_waits_for_approval
             serde_json::from_str(&axolotl(this, &changes).await?)?;
         let change = changes
             .into_iter()
-            .find(|change| change.waits_for.is_some());
+            .find(|change| change.reason_not_voting_yet.is_some());
         change.context("none")
     })
     .await?;

@@ -91,8 +91,8 @@ async fn after_lost_disks(site: Site) -> anyhow::Result<()> {
         .await?
         .nodes
         .into_values()
-        .filter(|node| node.voting)
-        .map(|node| node.oldest_block)
+        .filter(|node| node.is_voting)
+        .map(|node| node.oldest_held_block)
         .min();
     ensure!(
         lost.first() == Some(Height(1)) && lost.last().map(Height::next) == oldest,

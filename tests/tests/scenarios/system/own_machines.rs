@@ -154,7 +154,7 @@ async fn wait_for(
         let status = status(machines).await?;
         let node = status.nodes.values().find(|node| node.id.as_str() == label);
         let node = node.with_context(|| format!("no {label}"))?;
-        let voting = node.voting == (role == Role::Validator);
+        let voting = node.is_voting == (role == Role::Validator);
         ensure!(node.is_healthy && node.role == role && voting, "{node:?}");
         Ok(())
     })

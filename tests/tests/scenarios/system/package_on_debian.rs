@@ -88,7 +88,7 @@ impl Machine {
         let status = self.run("axolotl status --json").await?;
         let status: StatusResponse = serde_json::from_str(&status)?;
         let nodes = status.nodes.into_values();
-        let voting = nodes.filter(|node| node.voting && node.is_healthy);
+        let voting = nodes.filter(|node| node.is_voting && node.is_healthy);
         Ok(voting.map(|node| node.peer_id).collect())
     }
 

@@ -131,7 +131,7 @@ async fn after_an_even_network_split_only_the_registrys_side_continues_and_the_o
     let before = [own(&machines, 3).await?, own(&machines, 4).await?];
     wait::until("a recovery on the registry's side", AGAIN, async || {
         let status = status(&machines).await?;
-        let voting = status.nodes.values().filter(|node| node.voting);
+        let voting = status.nodes.values().filter(|node| node.is_voting);
         let labels: Vec<&str> = voting.map(|node| node.id.as_str()).collect();
         let expected = ["node1", "node2", "node5", "node6"];
         ensure!(
@@ -201,7 +201,7 @@ async fn voters_after_a_block(
 ) -> anyhow::Result<(StatusResponse, Vec<String>)> {
     machines.run(1, SEND).await?;
     let status = status(machines).await?;
-    let voting = status.nodes.values().filter(|node| node.voting);
+    let voting = status.nodes.values().filter(|node| node.is_voting);
     let labels = voting.map(|node| node.id.to_string()).collect();
     Ok((status, labels))
 }
@@ -297,7 +297,7 @@ async fn a_far_validator_keeps_its_seat_and_one_whose_votes_are_lost_does_not() 
 
 /// Returns the machine of the validator that leads.
 async fn leader(machines: &Machines) -> anyhow::Result<u8> {
-    let leader = own(machines, 1).await?.leader;
+    let leader = own(machines, 1).await?.head_block_builder;
     for number in 1..=4 {
         if Some(own(machines, number).await?.public_key) == leader {
             return Ok(number);

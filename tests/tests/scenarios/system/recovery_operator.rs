@@ -94,7 +94,7 @@ async fn follows(node: &JsonRpcClient, epoch: Epoch, hash: &str) -> anyhow::Resu
 fn authors(record: &SignedRecord) -> Vec<PublicKey> {
     let statements = record
         .record
-        .handover
+        .lost_epoch_handover
         .iter()
         .flat_map(|h| &h.seal_statements);
     statements.map(|signed| signed.statement.author).collect()
@@ -207,7 +207,7 @@ async fn all_accept_start(cluster: &Cluster, counter: u64) -> anyhow::Result<()>
     wait::until("all to accept the registry", AGAIN, async || {
         for label in cluster.validators().await? {
             let stored = DataDir::record_in(&cluster.node_data(&label), "promises")?;
-            let met = decode_promises(&stored.context("no promises yet")?)?.accepted_registry_start;
+            let met = decode_promises(&stored.context("no promises yet")?)?.accepted_registry_run;
             ensure!(
                 met.is_some_and(|start| start.start_number == counter),
                 "{label} has seen {met:?}"

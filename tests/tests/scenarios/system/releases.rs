@@ -187,7 +187,7 @@ async fn check_validators(home: &Released, numbers: [u64; 4]) -> anyhow::Result<
     let labels = numbers.map(NodeId::numbered);
     let status = wait::until(&format!("{labels:?} to vote"), RECOVERED, async || {
         let status = status().await?;
-        let voting = status.nodes.values().filter(|node| node.voting);
+        let voting = status.nodes.values().filter(|node| node.is_voting);
         ensure!(voting.map(|node| &node.id).eq(&labels), "{status:?}");
         Ok(status)
     })
@@ -217,7 +217,7 @@ async fn join_as_guest(home: &Released, token: &[u8]) -> anyhow::Result<()> {
     home.check_answers(&JsonRpcClient::new("http://127.0.0.1:7003", CALL)?)
         .await?;
     let node = &status().await?.nodes[&"guest".parse::<NodeId>()?];
-    ensure!(!node.is_approved_for_seat && !node.voting, "{node:?}");
+    ensure!(!node.is_approved_for_seat && !node.is_voting, "{node:?}");
     Ok(guest.kill().await?)
 }
 

@@ -125,7 +125,7 @@ pub(super) async fn voters(
         let voting: Vec<NodeStatus> = status
             .nodes
             .values()
-            .filter(|node| node.voting)
+            .filter(|node| node.is_voting)
             .cloned()
             .collect();
         let are_fit = voting

@@ -38,7 +38,7 @@ async fn upgrade(
     let what = format!("the upgrade to {}", release.display());
     wait::until(&what, OVER, async || {
         let status: StatusResponse = cluster.get("/status").await?;
-        let upgrade = status.upgrade.context("there is no upgrade")?;
+        let upgrade = status.latest_upgrade.context("there is no upgrade")?;
         let is_open = upgrade.phase.is_active();
         ensure!(!is_open, "{upgrade:?}, plan {:?}", status.planned_work);
         Ok(upgrade)
@@ -74,7 +74,10 @@ async fn a_rolling_upgrade_reaches_every_node_or_is_rolled_back_when_the_first_n
     for (name, lines, timeout_s, code) in broken {
         let release = script(&cluster, name, lines)?;
         let back = upgrade(&cluster, &release, timeout_s).await?;
-        let fault = back.fault.as_ref().map(|fault| fault.code.as_str());
+        let fault = back
+            .rollback_or_halt_reason
+            .as_ref()
+            .map(|fault| fault.code.as_str());
         ensure!(
             back.phase == UpgradePhase::RolledBack && fault == Some(code),
             "{back:?}"

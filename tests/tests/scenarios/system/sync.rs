@@ -225,12 +225,15 @@ async fn refusal(
             let this = &hands.cluster;
             let own = wait::until("the node to vote, or to refuse to", CATCH_UP, async || {
                 let own = this.own_status(label).await?;
-                ensure!(own.voting || own.unfit_reason.is_some(), "{own:?}");
+                ensure!(
+                    own.is_voting || own.unfit_to_vote_reason.is_some(),
+                    "{own:?}"
+                );
                 Ok(own)
             })
             .await?;
-            ensure!(own.damaged_blocks == 0, "{own:?}");
-            return Ok(own.unfit_reason.map(|why| why.code));
+            ensure!(own.damaged_block_count == 0, "{own:?}");
+            return Ok(own.unfit_to_vote_reason.map(|why| why.code));
         }
         let text = hands.cluster.log(label)?;
         let mut lines = text[logged..].lines().rev();

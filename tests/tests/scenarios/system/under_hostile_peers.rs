@@ -92,14 +92,14 @@ async fn admit(cluster: &Cluster, key: &KeyPair, number: u8) -> anyhow::Result<(
     let token = std::fs::read_to_string(cluster.registry_data().join("join_token"))?;
     let token: Token = token.trim().parse()?;
     let request = RegisterRequest {
-        node_id: None,
+        requested_node_id: None,
         wants_first_genesis_seat: false,
         role: Role::Observer,
         volume_id: VolumeId([number; 16]),
-        incarnation: 1,
-        process_id: ProcessId([number; 16]),
+        node_start_count: 1,
+        random_run_id: ProcessId([number; 16]),
         genesis_hash: None,
-        epoch: None,
+        next_block_epoch: None,
         p2p_addresses: vec!["/ip4/127.0.0.1/tcp/9".to_owned()],
         http_url: "http://127.0.0.1:9".to_owned(),
         rpc_url: "http://127.0.0.1:9".to_owned(),
@@ -132,12 +132,12 @@ fn status(chain: ChainRef) -> Vec<u8> {
         height: Height(0),
         head_hash: chain.genesis_hash,
         epoch: Epoch(0),
-        oldest_height: Height(0),
+        oldest_held_height: Height(0),
         sealed_epoch: None,
-        is_unfit: false,
-        version: "rogue".to_owned(),
+        is_unfit_to_vote: false,
+        software_version: "rogue".to_owned(),
         receiver_highest_vote: None,
-        receiver_seal: None,
+        receiver_sealed_note: None,
     })
 }
 
@@ -336,7 +336,7 @@ async fn hostile_peers_are_cut_off_and_the_chain_goes_on() -> anyhow::Result<()>
         let own = cluster
             .own_status_at(&format!("{}/status", target.http))
             .await?;
-        ensure!(own.voting && own.equivocators.is_empty(), "{own:?}");
+        ensure!(own.is_voting && own.equivocators.is_empty(), "{own:?}");
     }
     for (label, process) in cluster.node_processes() {
         let peak = processes::memory(process.pid, "VmHWM:")?;

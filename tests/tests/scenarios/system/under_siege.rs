@@ -47,7 +47,7 @@ async fn a_docker_cluster_survives_all_unauthenticated_attacks_at_once_and_heals
     // The siege lasts longer than a node counts as one that votes without a heartbeat.
     for label in ["node1", "node2", "node3"] {
         cluster
-            .wait_node(label, "to be heard meanwhile", |node| node.voting)
+            .wait_node(label, "to be heard meanwhile", |node| node.is_voting)
             .await?;
     }
     drop((strangers, silent));

@@ -64,7 +64,8 @@ impl ExpiredObjects {
         for (base, top) in needed_bases.into_iter().rev() {
             let leads_here = |earlier: &&Base| {
                 is_own(base)
-                    && earlier.holdings.oldest_block <= base.holdings.oldest_block
+                    && earlier.held_blocks.oldest_block_height
+                        <= base.held_blocks.oldest_block_height
                     && catalog.route_from(earlier, line, base.height()).end() == base.height()
             };
             let replacement = earlier_base.filter(leads_here);

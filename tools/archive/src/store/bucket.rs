@@ -168,7 +168,7 @@ impl S3Backend {
                 bucket: self,
                 chunks,
                 current_chunk: chunk,
-                returned_bytes: offset,
+                bytes_returned_to_reader: offset,
                 object_size_bytes: size,
                 e_tag,
             })
@@ -254,14 +254,16 @@ pub(super) struct ResumableDownload<'a> {
     chunks: BoxStream<'static, object_store::Result<Bytes>>,
     current_chunk: Bytes,
     /// The number of bytes that were returned to the reader.
-    returned_bytes: u64,
+    bytes_returned_to_reader: u64,
     object_size_bytes: u64,
     e_tag: Option<String>,
 }
 
 impl ResumableDownload<'_> {
     pub(super) fn read(&mut self, name: &str, buffer: &mut [u8]) -> Result<usize, ArchiveError> {
-        while self.current_chunk.is_empty() && self.returned_bytes < self.object_size_bytes {
+        while self.current_chunk.is_empty()
+            && self.bytes_returned_to_reader < self.object_size_bytes
+        {
             match wait(timeout(REQUEST_TIMEOUT, self.chunks.try_next())) {
                 Ok(Ok(Some(chunk))) => self.current_chunk = chunk,
                 Ok(Ok(None)) => {
@@ -273,7 +275,7 @@ impl ResumableDownload<'_> {
                 _ => {
                     *self = wait(self.bucket.get_from(
                         name,
-                        self.returned_bytes,
+                        self.bytes_returned_to_reader,
                         self.e_tag.clone(),
                     ))?;
                 }
@@ -282,7 +284,7 @@ impl ResumableDownload<'_> {
 
         let length = buffer.len().min(self.current_chunk.len());
         self.current_chunk.copy_to_slice(&mut buffer[..length]);
-        self.returned_bytes += length as u64;
+        self.bytes_returned_to_reader += length as u64;
         Ok(length)
     }
 }

@@ -193,12 +193,12 @@ async fn a_manifest_only_adds_a_field_to_that_of_earlier_releases() {
         .updated_manifest(&line(&fixture.chain))
         .unwrap();
 
-    let mut expected = serde_json::to_value(&manifest.base).unwrap();
+    let mut expected = serde_json::to_value(&manifest.base_snapshot).unwrap();
     expected["packed"] = serde_json::json!([[1, 10]]);
     assert_eq!(serde_json::to_value(&manifest).unwrap(), expected);
     assert_eq!(
         serde_json::from_value::<Base>(expected).unwrap(),
-        manifest.base
+        manifest.base_snapshot
     );
 }
 
@@ -291,7 +291,7 @@ async fn mismatched_receipts_are_not_packed() {
 fn a_block_stream_in_an_earlier_releases_format_decodes_as_having_no_execution_results() {
     for is_at_head in [false, true] {
         let frame = BlockFeedFrame {
-            is_at_head,
+            is_sender_at_head: is_at_head,
             blocks: Vec::new(),
         }
         .encode();

@@ -132,7 +132,7 @@ struct World {
 /// The oracle.
 impl World {
     fn went_through(&self, site: &Site, base: &Base) -> bool {
-        let (source, height) = (site_of(base.holdings.chain_end.hash), base.height().0);
+        let (source, height) = (site_of(base.held_blocks.chain_end.hash), base.height().0);
         let descends = source == 0
             || site
                 .line
@@ -198,9 +198,9 @@ impl World {
         let site = &self.sites[index];
         let bases = self.bases(index);
         let has_other_copy = |height: u64| {
-            bases
-                .iter()
-                .any(|base| height >= base.holdings.oldest_block.0 || self.is_packed(site, height))
+            bases.iter().any(|base| {
+                height >= base.held_blocks.oldest_block_height.0 || self.is_packed(site, height)
+            })
         };
 
         let segments = self.catalog.segments.iter();
@@ -235,8 +235,8 @@ impl World {
     fn objects(&self) -> Vec<(usize, u64, u64)> {
         let bases = self.catalog.base_snapshots.iter().map(|base| {
             (
-                site_of(base.holdings.chain_end.hash),
-                base.holdings.oldest_block.0,
+                site_of(base.held_blocks.chain_end.hash),
+                base.held_blocks.oldest_block_height.0,
                 base.height().0,
             )
         });
@@ -268,7 +268,7 @@ impl World {
     fn bases(&self, site: usize) -> Vec<Base> {
         let bases = self.catalog.base_snapshots.iter().rev();
         bases
-            .filter(|base| site_of(base.holdings.chain_end.hash) == site)
+            .filter(|base| site_of(base.held_blocks.chain_end.hash) == site)
             .cloned()
             .collect()
     }
@@ -368,12 +368,12 @@ impl World {
             height: Height(site.head()),
             hash: hash_of(index),
             timestamp: 0,
-            epoch: site.line.current().first_epoch,
-            validators: Vec::new(),
+            next_block_epoch: site.line.current().first_epoch,
+            next_block_validators: Vec::new(),
             quorum: 0,
             min_survivors_for_recovery: 0,
             authority_generation: 0,
-            ownership: None,
+            chain_ownership: None,
         };
         let oldest_block = Height(match (is_pruned, self.random.random_bool(0.5)) {
             (true, true) => site.head(),
@@ -382,9 +382,9 @@ impl World {
         });
         let base = Base {
             id: taken.to_string(),
-            taken,
-            holdings: HeldBlocks {
-                oldest_block,
+            started_at_unix_secs: taken,
+            held_blocks: HeldBlocks {
+                oldest_block_height: oldest_block,
                 chain_end: position,
             },
         };
@@ -455,7 +455,7 @@ impl World {
             Mutant::ExpiresBelowPrunedBase => seen
                 .base_snapshots
                 .iter_mut()
-                .for_each(|base| base.holdings.oldest_block = Height(first)),
+                .for_each(|base| base.held_blocks.oldest_block_height = Height(first)),
             Mutant::ExpiresAcrossGaps => {
                 seen.segments.push(self.segment(
                     site,
@@ -523,7 +523,8 @@ impl World {
         self.catalog
             .base_snapshots
             .retain(|base| !expired.base_snapshots.contains(base));
-        let is_kept = |manifest: &Manifest| !expired.base_snapshots.contains(&manifest.base);
+        let is_kept =
+            |manifest: &Manifest| !expired.base_snapshots.contains(&manifest.base_snapshot);
         self.catalog.manifests.retain(is_kept);
         self.catalog.segments.retain(|segment| {
             site_of(segment.last_block_hash) != site || !expired.includes(&segment.blocks())
@@ -567,7 +568,7 @@ impl World {
         let mut seen = self.catalog.clone();
         if self.mutant == Mutant::RecordsSpanBranches {
             for manifest in &mut seen.manifests {
-                manifest.base.holdings.chain_end.timelines = site.line.clone();
+                manifest.base_snapshot.held_blocks.chain_end.timelines = site.line.clone();
             }
         }
         let found: BTreeSet<u64> = seen.lost_packs(&site.line).iter().flatten().collect();
@@ -599,7 +600,7 @@ impl World {
             Mutant::RoutesFromAnyBase => seen
                 .base_snapshots
                 .iter_mut()
-                .for_each(|base| base.holdings.chain_end.timelines = site.line.clone()),
+                .for_each(|base| base.held_blocks.chain_end.timelines = site.line.clone()),
             Mutant::RoutesFromOldestBase => seen.base_snapshots.truncate(1),
             _ => {}
         }

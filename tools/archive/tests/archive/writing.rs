@@ -28,7 +28,11 @@ fn decide(chain: &Chain, block: ExecutedBlock) {
 pub(crate) fn restart(chain: &Chain, to: u64) {
     let head = chain.head();
     let base = (head.height(), Hash(head.hash.0));
-    let record = restart_record(&head.validators, base, [11, 12, 13, 14].map(member).into());
+    let record = restart_record(
+        &head.next_block_validators,
+        base,
+        [11, 12, 13, 14].map(member).into(),
+    );
     let signed = record.sign(&chain.spec().chain, &authority());
     chain.recovery().activate(&signed, None).unwrap();
     grow_by(chain, to, &[11, 12, 13]);
@@ -36,16 +40,16 @@ pub(crate) fn restart(chain: &Chain, to: u64) {
 
 /// Makes 13 blocks: 4 carries a planned record, a forced one adopts 6, a recovery follows 8, and a restart follows 10.
 pub(crate) fn grow_through_every_record(chain: &Chain, has_certificate_of_6: bool) {
-    let in_force = || chain.head().validators.record_hash();
+    let in_force = || chain.head().next_block_validators.record_hash();
     grow_by(chain, 3, VOTERS);
     let planned = EpochRecord {
         number: Epoch(2),
         kind: RecordKind::Planned,
         predecessor_hash: in_force(),
         members: [1, 2, 3, 7].map(member).to_vec(),
-        base_height: Height(3),
+        starts_after_height: Height(3),
         expiry_height: Some(Height(50)),
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     };
     let request = encode_record(&planned.sign(&chain.spec().chain, &authority()));
@@ -145,8 +149,11 @@ async fn archive_readers_see_a_chain_branch_as_abandoned_only_while_its_marker_f
         let end = ArchiveEndWatcher::new(fixture.archive.clone())
             .poll_end(epoch)
             .unwrap();
-        assert_eq!(end.timeline, Epoch(0));
-        assert_eq!(end.certificate.unwrap().height, Height(10));
+        assert_eq!(end.certificate_timeline_start_epoch, Epoch(0));
+        assert_eq!(
+            end.certificate_nearest_registry_epoch.unwrap().height,
+            Height(10)
+        );
     }
 
     axolotl_archive::retain(&fixture.archive, &line(old), NonZeroUsize::MIN).unwrap();
@@ -245,7 +252,7 @@ async fn only_the_next_final_block_is_stored() {
         writer
             .take(RawBlock {
                 epoch_records: Vec::new(),
-                block: forged.encoded_block.clone(),
+                encoded_block: forged.encoded_block.clone(),
                 proof,
             })
             .unwrap_err()
@@ -294,12 +301,21 @@ async fn only_the_next_final_block_is_stored() {
 async fn an_archiver_reports_its_own_blocks_after_a_broken_stream() {
     let fixture = Fixture::new(6);
     let mut watch = ArchiveEndWatcher::new(fixture.archive.clone());
-    assert_eq!(watch.poll_end(Epoch(0)).unwrap().certificate, None);
+    assert_eq!(
+        watch
+            .poll_end(Epoch(0))
+            .unwrap()
+            .certificate_nearest_registry_epoch,
+        None
+    );
     let mut writer = fixture.writer(&fixture.chain);
     write(&mut writer, &fixture.chain, 6);
     watch.skip_to(writer.flush().unwrap().unwrap());
 
     watch.rewind();
     let end = watch.poll_end(Epoch(0)).unwrap();
-    assert_eq!(end.certificate.unwrap().height, Height(6));
+    assert_eq!(
+        end.certificate_nearest_registry_epoch.unwrap().height,
+        Height(6)
+    );
 }

@@ -52,37 +52,54 @@ use super::treasury::TreasuryTransactionIntent;
 #[derive(Args, Clone, Debug)]
 pub struct FillArgs {
     /// Number of blocks after the genesis, one per second up to now.
-    #[arg(long, default_value_t = 10_000, value_name = "N")]
-    pub blocks: u64,
+    #[arg(
+        id = "blocks",
+        long = "blocks",
+        default_value_t = 10_000,
+        value_name = "N"
+    )]
+    pub block_count: u64,
     /// Number of accounts in addition to the ten development accounts.
-    #[arg(long, default_value_t = 0, value_name = "N")]
-    pub accounts: usize,
+    #[arg(
+        id = "accounts",
+        long = "accounts",
+        default_value_t = 0,
+        value_name = "N"
+    )]
+    pub extra_account_count: usize,
     /// Storage slots, shared by ten contracts.
-    #[arg(long, default_value_t = 0, value_name = "N")]
-    pub slots: usize,
+    #[arg(id = "slots", long = "slots", default_value_t = 0, value_name = "N")]
+    pub storage_slot_count: usize,
     /// Transactions in each block: transfers to the accounts, and writes to the slots.
-    #[arg(long, default_value_t = 1, value_name = "N")]
-    pub transactions: usize,
+    #[arg(
+        id = "transactions",
+        long = "transactions",
+        default_value_t = 1,
+        value_name = "N"
+    )]
+    pub transactions_per_block: usize,
     /// Data directories of the validators, with their keys; a missing one is created with a new key.
-    #[arg(long, required = true, num_args = 1.., value_name = "DIR")]
-    pub keys: Vec<PathBuf>,
+    #[arg(id = "keys", long = "keys", required = true, num_args = 1.., value_name = "DIR")]
+    pub validator_data_dirs: Vec<PathBuf>,
     /// Key of the registry that may change the validators: its public key, or its unencrypted key file.
-    #[arg(long, value_name = "KEY")]
-    pub authority_key: Option<String>,
+    #[arg(id = "authority_key", long = "authority-key", value_name = "KEY")]
+    pub authority_public_key_or_file: Option<String>,
     /// Number of epochs after the first, evenly spaced, each with the same validators. --authority-key must be a file.
     #[arg(
-        long,
+        long = "epochs",
         default_value_t = 0,
         requires = "authority_key",
         value_name = "N"
     )]
-    pub epochs: u64,
+    #[arg(id = "epochs")]
+    pub extra_epoch_count: u64,
     /// Minimum interval between the blocks that nodes add later [default: none].
     #[arg(long, value_parser = options::parse_duration, value_name = "TIME")]
     pub min_block_interval: Option<Duration>,
     /// For tests: size of the block log's segments, so that a short chain has some to prune.
-    #[arg(long, hide = true, default_value_t = StorageOptions::default().block_log_segment_bytes)]
-    segment_bytes: u64,
+    #[arg(long = "segment-bytes", hide = true, default_value_t = StorageOptions::default().block_log_segment_bytes)]
+    #[arg(id = "segment_bytes", value_name = "SEGMENT_BYTES")]
+    block_log_segment_bytes: u64,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -110,8 +127,8 @@ const FEES: Eip1559Fees = Eip1559Fees {
 pub fn run(args: &FillArgs) -> anyhow::Result<ExitCode> {
     let started = Instant::now();
     let (authority, signer) = authority(args)?;
-    let mut validators = Vec::with_capacity(args.keys.len());
-    for (path, number) in args.keys.iter().zip(1..) {
+    let mut validators = Vec::with_capacity(args.validator_data_dirs.len());
+    for (path, number) in args.validator_data_dirs.iter().zip(1..) {
         validators.push(open_validator_dir(path, number)?);
     }
     let (first, others) = validators
@@ -149,10 +166,10 @@ pub fn run(args: &FillArgs) -> anyhow::Result<ExitCode> {
 
     if args.output.json {
         output::print_json(&json!({
-            "blocks": args.blocks,
-            "epochs": args.epochs,
-            "accounts": args.accounts,
-            "slots": args.slots,
+            "blocks": args.block_count,
+            "epochs": args.extra_epoch_count,
+            "accounts": args.extra_account_count,
+            "slots": args.storage_slot_count,
             "genesis_hash": hash,
             "seconds": seconds,
             "bytes_each": bytes,
@@ -166,13 +183,13 @@ pub fn run(args: &FillArgs) -> anyhow::Result<ExitCode> {
     }
 
     let facts = table::key_value_lines(&[
-        ("Blocks", args.blocks.to_string()),
+        ("Blocks", args.block_count.to_string()),
         ("Genesis hash", hash.to_string()),
         (
             "Time",
             format!(
                 "{seconds:.1} s, {:.0} blocks per second",
-                args.blocks as f64 / seconds
+                args.block_count as f64 / seconds
             ),
         ),
         (
@@ -197,16 +214,16 @@ pub fn run(args: &FillArgs) -> anyhow::Result<ExitCode> {
 /// Returns the public key of the authority, and the key pair if it was given.
 fn authority(args: &FillArgs) -> anyhow::Result<(Option<PublicKey>, Option<KeyPair>)> {
     ensure!(
-        args.epochs <= args.blocks / 2,
+        args.extra_epoch_count <= args.block_count / 2,
         "--epochs: at most half of --blocks"
     );
 
-    let Some(given) = &args.authority_key else {
+    let Some(given) = &args.authority_public_key_or_file else {
         return Ok((None, None));
     };
     if let Ok(public) = given.parse() {
         ensure!(
-            args.epochs == 0,
+            args.extra_epoch_count == 0,
             "--epochs needs the authority's signature: pass its key file to --authority-key"
         );
         return Ok((Some(public), None));
@@ -250,7 +267,7 @@ fn install_genesis(
 
     // Blocks are one second apart, so backdate the genesis to make the chain end at the present.
     let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
-    let timestamp = now.saturating_sub(args.blocks);
+    let timestamp = now.saturating_sub(args.block_count);
 
     let file = File::create(draft).with_context(|| draft.display().to_string())?;
     let mut text = BufWriter::new(file);
@@ -260,7 +277,13 @@ fn install_genesis(
         "authorityKey": authority,
         "timing": { "minBlockIntervalMs": u64::try_from(interval.as_millis()).unwrap_or(u64::MAX) },
     }))?;
-    genesis::write(&mut text, &axolotl, timestamp, args.accounts, args.slots)?;
+    genesis::write(
+        &mut text,
+        &axolotl,
+        timestamp,
+        args.extra_account_count,
+        args.storage_slot_count,
+    )?;
     text.flush()?;
 
     let directory = draft
@@ -283,7 +306,7 @@ fn write_blocks(
 ) -> anyhow::Result<()> {
     let keys: Vec<KeyPair> = validators.iter().map(|data| data.key().clone()).collect();
     let options = StorageOptions {
-        block_log_segment_bytes: args.segment_bytes,
+        block_log_segment_bytes: args.block_log_segment_bytes,
         ..StorageOptions::default()
     };
     let writer = BlockWriter::open_data(&validators[0], genesis, options)?;
@@ -292,10 +315,10 @@ fn write_blocks(
     let (signed_blocks, blocks) = sync_channel(BLOCKS_SIGNED_AHEAD);
     thread::scope(|scope| {
         scope.spawn(move || {
-            let transactions_per_block = args.transactions as u64;
+            let transactions_per_block = args.transactions_per_block as u64;
             let senders: Vec<SigningAccount> =
                 (0..DEV_SECRETS.len()).map(SigningAccount::dev).collect();
-            for block in 0..args.blocks {
+            for block in 0..args.block_count {
                 let numbers = block * transactions_per_block..(block + 1) * transactions_per_block;
                 let transactions = numbers.map(|number| transaction(args, &senders, number));
                 // The receiver is dropped when a block cannot be written.
@@ -320,15 +343,15 @@ fn append_all(
     blocks: Receiver<BlockTransactions>,
 ) -> anyhow::Result<()> {
     let tip = writer.chain().tip();
-    let signers = &keys[..tip.validators.quorum()];
-    let bar = output::bar(args.blocks);
+    let signers = &keys[..tip.next_block_validators.quorum()];
+    let bar = output::bar(args.block_count);
 
     // Do not put an epoch record into the last block: a registry waits for the first block of each
     // epoch.
-    let blocks_per_epoch = args.blocks / (args.epochs + 1);
+    let blocks_per_epoch = args.block_count / (args.extra_epoch_count + 1);
     for (height, transactions) in (1..).zip(blocks) {
         let is_epoch_record_due =
-            height % blocks_per_epoch == 0 && height / blocks_per_epoch <= args.epochs;
+            height % blocks_per_epoch == 0 && height / blocks_per_epoch <= args.extra_epoch_count;
         let record = authority
             .filter(|_| is_epoch_record_due)
             .map(|key| writer.next_record(key));
@@ -365,9 +388,9 @@ fn transaction(
     let sender = &senders[index % senders.len()];
     let nonce = number / senders.len() as u64;
 
-    let is_slot_write = args.slots > 0 && !index.is_multiple_of(2);
+    let is_slot_write = args.storage_slot_count > 0 && !index.is_multiple_of(2);
     let action = if is_slot_write {
-        let global_slot = index / 2 % args.slots;
+        let global_slot = index / 2 % args.storage_slot_count;
         let contract = global_slot % genesis::CONTRACTS;
         let slot = global_slot / genesis::CONTRACTS;
         let words = [U256::from(slot), U256::from(number + 2)];
@@ -378,7 +401,7 @@ fn transaction(
             STORE_GAS,
         )
     } else {
-        let to = genesis::account(index / 2 % args.accounts.max(1));
+        let to = genesis::account(index / 2 % args.extra_account_count.max(1));
         TreasuryTransactionIntent::transfer(to, U256::ONE)
     };
 

@@ -66,13 +66,13 @@ impl BlockWriter {
     pub(super) fn next_record(&self, authority: &KeyPair) -> SignedRecord {
         let tip = self.chain.tip();
         let record = EpochRecord {
-            number: Epoch(tip.validators.epoch().0 + 1),
+            number: Epoch(tip.next_block_validators.epoch().0 + 1),
             kind: RecordKind::Planned,
-            predecessor_hash: tip.validators.record_hash(),
-            members: tip.validators.members().to_vec(),
-            base_height: tip.height(),
+            predecessor_hash: tip.next_block_validators.record_hash(),
+            members: tip.next_block_validators.members().to_vec(),
+            starts_after_height: tip.height(),
             expiry_height: None,
-            handover: None,
+            lost_epoch_handover: None,
             ownership: None,
         };
         record.sign(&self.chain.spec().chain, authority)
@@ -92,14 +92,14 @@ impl BlockWriter {
     ) -> anyhow::Result<()> {
         let mut transactions = OrderedTxSource {
             remaining: transactions.into_iter(),
-            first_left_out: None,
+            first_skipped_transaction: None,
         };
         let block = self
             .chain
             .build(attributes, &mut transactions, &NoTimeLimit)?;
         let height = Height(block.block.header.number);
 
-        if let Some((hash, why)) = transactions.first_left_out {
+        if let Some((hash, why)) = transactions.first_skipped_transaction {
             bail!("block {height} cannot hold transaction {hash}: {why}");
         }
         ensure!(
@@ -109,7 +109,7 @@ impl BlockWriter {
 
         let chain = &self.chain.spec().chain;
         let hash = Hash(block.hash.0);
-        let epoch = self.chain.tip().validators.epoch();
+        let epoch = self.chain.tip().next_block_validators.epoch();
         let vote = vote_sign_bytes(chain, epoch, height, round, VoteKind::Precommit, Some(hash));
         let sign = |signer: &KeyPair| (signer.public(), signer.sign(&vote));
         let certificate = CommitCertificate {
@@ -143,22 +143,22 @@ impl BlockWriter {
 /// transaction that is left out.
 struct OrderedTxSource {
     remaining: vec::IntoIter<Tx>,
-    first_left_out: Option<(B256, SenderSkipReason)>,
+    first_skipped_transaction: Option<(B256, SenderSkipReason)>,
 }
 
 impl TxSource for OrderedTxSource {
     fn next(&mut self) -> Option<Tx> {
-        match self.first_left_out {
+        match self.first_skipped_transaction {
             None => self.remaining.next(),
             Some(_) => None,
         }
     }
 
     fn skip_sender(&mut self, tx: &Tx, why: &SenderSkipReason) {
-        self.first_left_out = Some((tx.hash(), why.clone()));
+        self.first_skipped_transaction = Some((tx.hash(), why.clone()));
     }
 
     fn interrupted(&mut self, tx: &Tx) {
-        self.first_left_out = Some((tx.hash(), SenderSkipReason::Time));
+        self.first_skipped_transaction = Some((tx.hash(), SenderSkipReason::Time));
     }
 }

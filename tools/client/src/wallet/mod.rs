@@ -97,17 +97,23 @@ pub struct ImportArgs {
     from: ImportFrom,
     /// Account index in the mnemonic: N in m/44'/60'/0'/0/N.
     #[arg(
-        long,
+        long = "index",
         default_value_t = 0,
         value_name = "N",
         value_parser = clap::value_parser!(u32).range(..=MAX_ACCOUNT_INDEX),
         requires = "mnemonic_file"
     )]
-    index: u32,
+    #[arg(id = "index")]
+    mnemonic_account_index: u32,
     /// File whose first line is the password of the keystore that is imported; by default it is the
     /// same as the new one.
-    #[arg(long, value_name = "FILE", requires = "keystore")]
-    keystore_password_file: Option<PathBuf>,
+    #[arg(
+        long = "keystore-password-file",
+        value_name = "FILE",
+        requires = "keystore"
+    )]
+    #[arg(id = "keystore_password_file")]
+    source_keystore_password_file: Option<PathBuf>,
     #[command(flatten)]
     wallet: WalletArgs,
     #[command(flatten)]
@@ -137,11 +143,11 @@ pub struct ExportArgs {
     /// Name or address of the account.
     pub account: String,
     /// Print the secret key instead of the encrypted file.
-    #[arg(long, conflicts_with = "out")]
-    private_key: bool,
+    #[arg(id = "private_key", long = "private-key", conflicts_with = "out")]
+    should_print_private_key: bool,
     /// Write the keystore to this new file instead of standard output.
-    #[arg(long, value_name = "FILE")]
-    out: Option<PathBuf>,
+    #[arg(id = "out", long = "out", value_name = "FILE")]
+    keystore_output_file: Option<PathBuf>,
     #[command(flatten)]
     wallet: WalletArgs,
     #[command(flatten)]
@@ -165,7 +171,7 @@ pub fn run(args: WalletCommandArgs) -> anyhow::Result<ExitCode> {
 }
 
 fn create(args: &CreateArgs) -> anyhow::Result<()> {
-    let wallet = Wallet::new(args.wallet.wallet.as_deref())?;
+    let wallet = Wallet::new(args.wallet.wallet_dir.as_deref())?;
     wallet.check_free(&args.name)?;
     let password = args.password.new_password(&args.name)?;
 
@@ -179,7 +185,7 @@ fn create(args: &CreateArgs) -> anyhow::Result<()> {
 }
 
 fn import(args: &ImportArgs) -> anyhow::Result<()> {
-    let wallet = Wallet::new(args.wallet.wallet.as_deref())?;
+    let wallet = Wallet::new(args.wallet.wallet_dir.as_deref())?;
     wallet.check_free(&args.name)?;
 
     let from = &args.from;
@@ -196,7 +202,7 @@ fn import(args: &ImportArgs) -> anyhow::Result<()> {
         let account = from_key_file(path)?;
         (account, args.password.new_password(&args.name)?)
     } else if let Some(path) = &from.mnemonic_file {
-        let account = from_mnemonic(path, args.index)?;
+        let account = from_mnemonic(path, args.mnemonic_account_index)?;
         (account, args.password.new_password(&args.name)?)
     } else if let Some(path) = &from.keystore {
         from_keystore(path, args)?
@@ -260,7 +266,7 @@ fn from_keystore(path: &Path, args: &ImportArgs) -> anyhow::Result<(SigningAccou
         account
     };
 
-    match &args.keystore_password_file {
+    match &args.source_keystore_password_file {
         Some(file) => {
             let old_password_args = PasswordArgs {
                 password_file: Some(file.clone()),
@@ -318,7 +324,7 @@ fn account_json(
 }
 
 fn list(args: &ListArgs) -> anyhow::Result<()> {
-    let wallet = Wallet::new(args.wallet.wallet.as_deref())?;
+    let wallet = Wallet::new(args.wallet.wallet_dir.as_deref())?;
     let listing = wallet.list()?;
     for (path, why) in &listing.damaged_files {
         output::note(&format!(
@@ -362,11 +368,11 @@ fn list(args: &ListArgs) -> anyhow::Result<()> {
 }
 
 fn export(args: &ExportArgs) -> anyhow::Result<()> {
-    let wallet = Wallet::new(args.wallet.wallet.as_deref())?;
+    let wallet = Wallet::new(args.wallet.wallet_dir.as_deref())?;
     let entry = wallet.find(&args.account)?;
     let account = unlock(&entry, &args.password)?;
 
-    if args.private_key {
+    if args.should_print_private_key {
         let secret = B256::from(*account.secret());
         let secret_hex = Zeroizing::new(secret.to_string());
         if args.output.json {
@@ -379,7 +385,7 @@ fn export(args: &ExportArgs) -> anyhow::Result<()> {
         return output::print(&format!("{}\n", secret_hex.as_str()));
     }
 
-    match &args.out {
+    match &args.keystore_output_file {
         None => output::print(&entry.keystore.text()),
         Some(path) => {
             store::create_exclusive(path, entry.keystore.text().as_bytes(), 0o600)?;

@@ -318,7 +318,7 @@ impl AccountCollector {
         }
         for field in self.short_addresses {
             // Only Besu is known to accept these; elsewhere a digit was lost.
-            if report.client != Some(OldChainClient::Besu) {
+            if report.old_chain_client != Some(OldChainClient::Besu) {
                 let why = Box::new(FieldFault::NoAddress);
                 return Err(StateImportFault::Field { field, why });
             }
@@ -338,7 +338,7 @@ impl AccountCollector {
             .ancestry
             .as_ref()
             .map(OldChainAncestry::history_slots);
-        let is_axolotl_chain = report.client == Some(OldChainClient::Axolotl);
+        let is_axolotl_chain = report.old_chain_client == Some(OldChainClient::Axolotl);
         let mut system_accounts = DumpedSystemAccounts::default();
         let mut missing_rules_contract = options.account_rules_contract;
 
@@ -499,8 +499,8 @@ impl AccountCollector {
 
         report.state.accounts = self.account_count;
         report.state.slots = self.slot_count;
-        report.state.root = computed_root;
-        report.state.root_checked = stated_root.is_some() || options.ancestry.is_some();
+        report.state.old_state_root = computed_root;
+        report.state.is_root_verified = stated_root.is_some() || options.ancestry.is_some();
         Ok((missing_contracts, system_accounts))
     }
 }

@@ -117,7 +117,7 @@ impl AffectedContracts {
                     ContractPurpose::Votes => FieldDeviationReason::VoteCheckpoints,
                     // On an Axolotl chain, the contract is left over from an earlier import, and
                     // has had no effect since.
-                    _ if report.client == Some(OldChainClient::Axolotl) => continue,
+                    _ if report.old_chain_client == Some(OldChainClient::Axolotl) => continue,
                     ContractPurpose::NodeRules => FieldDeviationReason::NodePermissioning,
                     ContractPurpose::CallableRules | ContractPurpose::AccountRules
                         if options.account_rules_contract.is_some() =>

@@ -308,8 +308,8 @@ impl<'a> OldStateDownload<'a> {
         let (mut keys, _) = self.untraced_keys(options)?;
         let findings = replay.finish(|address, slot| keys.add(Key { address, slot }))?;
         let mut report = self.by_keys(keys, options)?;
-        report.replay = findings.comparison;
-        report.first_transaction = findings.first_transaction_hash;
+        report.new_rules_comparison = findings.new_rules_comparison;
+        report.first_transaction_hash = findings.first_transaction_hash;
         Ok(report)
     }
 

@@ -242,13 +242,17 @@ impl OldChainAncestry {
     ) -> Result<Self, KeepHeightsFault> {
         #[derive(Deserialize)]
         struct FirstLine {
-            root: B256,
+            #[serde(rename = "root")]
+            state_root: B256,
             head: OldHead,
         }
 
         let line = BufReader::new(user_file::decoded(beginning)).lines().next();
         let line = line.and_then(|line| serde_json::from_str(&line.ok()?).ok());
-        let FirstLine { root, head } = line.ok_or(KeepHeightsFault::Unnamed)?;
+        let FirstLine {
+            state_root: root,
+            head,
+        } = line.ok_or(KeepHeightsFault::Unnamed)?;
         if at_block.is_some_and(|number| number != head.number) {
             return Err(KeepHeightsFault::OtherHeight(head.number));
         }

@@ -52,7 +52,7 @@ pub(super) fn translate(
     options: &ImportOptions,
 ) -> Result<TranslatedGenesis, SettingFault> {
     let mut report = ImportReport::default();
-    report.client = Some(OldChainClient::Axolotl);
+    report.old_chain_client = Some(OldChainClient::Axolotl);
 
     document.retain(|name, _| {
         let reason = match format!(".{}", name.to_ascii_lowercase()).as_str() {
@@ -176,7 +176,9 @@ impl DumpedSystemAccounts {
             let genesis_fields = fields_of(&spec.genesis_params());
             // `spec` lacks the account rules that `settings` name, so the comparison below would
             // not notice that a record removed them.
-            if params.account_rules.is_none() && !settings["axolotl"]["accountRules"].is_null() {
+            if params.account_rules_contract.is_none()
+                && !settings["axolotl"]["accountRules"].is_null()
+            {
                 changes.push((parameters::ACCOUNT_RULES, Value::Null));
             }
             changes.extend(
@@ -222,10 +224,10 @@ fn fields_of(params: &ChainParams) -> [(&'static str, Value); 11] {
         empty_block_interval_ms,
         fee_recipient,
         block_reward,
-        account_rules,
+        account_rules_contract: account_rules,
         requires_account_roles: _,
         authority_signs_short_form: _,
-        oldest_release: _,
+        oldest_allowed_release: _,
     } = *params;
     [
         ("gasLimit", json!(gas_limit.to_string())),

@@ -140,7 +140,7 @@ impl ReplayGenesis {
 
 /// What a replay found besides the keys.
 pub(super) struct ReplayFindings {
-    pub(super) comparison: Option<Comparison>,
+    pub(super) new_rules_comparison: Option<Comparison>,
     pub(super) first_transaction_hash: Option<B256>,
 }
 
@@ -170,7 +170,7 @@ impl<'a> Replay<'a> {
         let saved = ReplayStore::open::<Position>(path)
             .ok()
             .flatten()
-            .filter(|(_, position)| position.genesis == genesis.accounts_digest);
+            .filter(|(_, position)| position.genesis_accounts_digest == genesis.accounts_digest);
         let (store, position, disposable_file) = match saved {
             Some((store, position)) if leads_to(node, &position, head, path)? => {
                 (store, position, None)
@@ -203,7 +203,7 @@ impl<'a> Replay<'a> {
 
     /// Returns the height of the next block to execute.
     pub(super) fn next_height(&self) -> u64 {
-        self.executor.position().height + 1
+        self.executor.position().last_executed_height + 1
     }
 
     /// Executes the blocks up to `head`. Blocks that a reorg may still replace stay uncommitted,
@@ -242,7 +242,7 @@ impl<'a> Replay<'a> {
 
             // If fetching failed, save the progress so that the next run continues from here.
             let fetched = fetcher.join().expect("the fetcher does not panic");
-            let executed_height = self.executor.position().height;
+            let executed_height = self.executor.position().last_executed_height;
             if fetched.is_err() && (1..settled_height).contains(&executed_height) {
                 self.commit()?;
             }
@@ -266,9 +266,9 @@ impl<'a> Replay<'a> {
         self.store.state()?.for_each_key(visit)?;
         let position = self.executor.position();
         Ok(ReplayFindings {
-            comparison: Some(position.comparison.clone())
+            new_rules_comparison: Some(position.new_rules_comparison.clone())
                 .filter(|comparison| !comparison.is_empty()),
-            first_transaction_hash: position.first_transaction,
+            first_transaction_hash: position.first_transaction_hash,
         })
     }
 }
@@ -285,7 +285,7 @@ impl Drop for Replay<'_> {
 /// Returns whether the keys at `head` follow from a saved replay. The replay may be ahead of `head`
 /// by blocks without transactions, because such blocks remove no key.
 fn leads_to(node: &OldNode, saved: &Position, head: u64, path: &Path) -> anyhow::Result<bool> {
-    let height = saved.height;
+    let height = saved.last_executed_height;
     let newest = node.height()?;
     if newest < height {
         bail!(
@@ -294,7 +294,7 @@ fn leads_to(node: &OldNode, saved: &Position, head: u64, path: &Path) -> anyhow:
         );
     }
 
-    Ok(saved.last_busy_height <= head
+    Ok(saved.last_nonempty_block_height <= head
         && node.has_block(height, saved.hash().unwrap_or_default())?)
 }
 

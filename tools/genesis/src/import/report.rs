@@ -198,32 +198,33 @@ pub(super) enum FieldDeviationReason {
 /// fields may be secrets.
 #[derive(Debug, Serialize)]
 pub(super) struct FieldOutcome {
-    pub(super) field: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<Value>,
+    #[serde(rename = "field")]
+    pub(super) old_field: String,
+    #[serde(rename = "value", skip_serializing_if = "Option::is_none")]
+    old_value: Option<Value>,
     /// The field of the template that this one became.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    to: Option<&'static str>,
+    #[serde(rename = "to", skip_serializing_if = "Option::is_none")]
+    template_field: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     new_value: Option<Value>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) code: Option<FieldDeviationReason>,
+    #[serde(rename = "code", skip_serializing_if = "Option::is_none")]
+    pub(super) deviation_reason: Option<FieldDeviationReason>,
     #[serde(skip_serializing_if = "Option::is_none")]
     message: Option<String>,
 }
 
 impl FieldOutcome {
     fn is_unknown(&self) -> bool {
-        self.code == Some(FieldDeviationReason::Unknown)
+        self.deviation_reason == Some(FieldDeviationReason::Unknown)
     }
 
     fn new(field: &str, reason: Option<FieldDeviationReason>) -> Self {
         Self {
-            field: field.to_owned(),
-            value: None,
-            to: None,
+            old_field: field.to_owned(),
+            old_value: None,
+            template_field: None,
             new_value: None,
-            code: reason,
+            deviation_reason: reason,
             message: reason.map(|reason| reason.to_string()),
         }
     }
@@ -231,11 +232,11 @@ impl FieldOutcome {
 
 impl fmt::Display for FieldOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.field)?;
-        if let Some(value) = &self.value {
+        f.write_str(&self.old_field)?;
+        if let Some(value) = &self.old_value {
             write!(f, " = {value}")?;
         }
-        match (self.to, &self.new_value) {
+        match (self.template_field, &self.new_value) {
             (Some(to), Some(value)) => write!(f, "  ->  {to} = {value}"),
             _ => Ok(()),
         }
@@ -249,9 +250,11 @@ pub(super) struct ImportedStateSummary {
     pub(super) contracts: u64,
     pub(super) slots: u64,
     /// State root on the old chain.
-    pub(super) root: B256,
+    #[serde(rename = "root")]
+    pub(super) old_state_root: B256,
     /// Whether the dump or the old head stated that root.
-    pub(super) root_checked: bool,
+    #[serde(rename = "root_checked")]
+    pub(super) is_root_verified: bool,
 }
 
 /// Who has a role.
@@ -261,39 +264,46 @@ struct RoleHolderSummary {
     deployers: usize,
     senders: usize,
     /// Whether accounts without a role can send transactions.
-    anyone_sends: bool,
+    #[serde(rename = "anyone_sends")]
+    may_anyone_send: bool,
 }
 
 /// The result of an import.
 #[derive(Debug, Default, Serialize)]
 pub(super) struct ImportReport {
     /// `None` for a dump without a genesis.
-    pub(super) client: Option<OldChainClient>,
+    #[serde(rename = "client")]
+    pub(super) old_chain_client: Option<OldChainClient>,
     pub(super) chain_id: u64,
     /// The parent of the genesis block, if heights are kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) old_head: Option<OldHead>,
     pub(super) state: ImportedStateSummary,
     roles: Option<RoleHolderSummary>,
-    pub(super) mapped: Vec<FieldOutcome>,
-    pub(super) differs: Vec<FieldOutcome>,
-    pub(super) unsupported: Vec<FieldOutcome>,
+    #[serde(rename = "mapped")]
+    pub(super) mapped_fields: Vec<FieldOutcome>,
+    #[serde(rename = "differs")]
+    pub(super) differing_fields: Vec<FieldOutcome>,
+    #[serde(rename = "unsupported")]
+    pub(super) unsupported_fields: Vec<FieldOutcome>,
     /// Old transactions under the new rules, if the import replayed them.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) replay: Option<Comparison>,
+    #[serde(rename = "replay", skip_serializing_if = "Option::is_none")]
+    pub(super) new_rules_comparison: Option<Comparison>,
     /// The copy of the old blocks, if the import made one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) history: Option<HistoryCopySummary>,
     /// The oldest transaction, if the import came across it.
     #[serde(skip)]
-    pub(super) first_transaction: Option<B256>,
+    pub(super) first_transaction_hash: Option<B256>,
 }
 
 /// Adds an entry, unless it is a duplicate or its reason has [`MAX_PER_REASON`] entries already.
 fn add(entries: &mut Vec<FieldOutcome>, field: &str, reason: FieldDeviationReason) {
-    let mut with_same_reason = entries.iter().filter(|entry| entry.code == Some(reason));
+    let mut with_same_reason = entries
+        .iter()
+        .filter(|entry| entry.deviation_reason == Some(reason));
     let has_room = with_same_reason.clone().count() < MAX_PER_REASON;
-    if has_room && with_same_reason.all(|entry| entry.field != field) {
+    if has_room && with_same_reason.all(|entry| entry.old_field != field) {
         entries.push(FieldOutcome::new(field, Some(reason)));
     }
 }
@@ -310,69 +320,75 @@ impl ImportReport {
         reason: Option<FieldDeviationReason>,
     ) {
         let entry = FieldOutcome {
-            value,
-            to: Some(to),
+            old_value: value,
+            template_field: Some(to),
             new_value: Some(new_value),
             ..FieldOutcome::new(field, reason)
         };
         match reason {
-            None => self.mapped.push(entry),
-            Some(_) => self.differs.push(entry),
+            None => self.mapped_fields.push(entry),
+            Some(_) => self.differing_fields.push(entry),
         }
     }
 
     /// Records a field whose effect differs on the new chain.
     pub(super) fn differs(&mut self, field: &str, reason: FieldDeviationReason) {
-        add(&mut self.differs, field, reason);
+        add(&mut self.differing_fields, field, reason);
     }
 
     /// Records a field that has no counterpart on the new chain.
     pub(super) fn unsupported(&mut self, field: &str, reason: FieldDeviationReason) {
-        add(&mut self.unsupported, field, reason);
+        add(&mut self.unsupported_fields, field, reason);
     }
 
     /// Withdraws the entries for the template's field `to`, because a flag or a later value sets
     /// that field. The old settings among them are listed as superseded.
     pub(super) fn supersede(&mut self, to: &str) {
-        let sets_field = |entry: &mut FieldOutcome| entry.to == Some(to);
-        let mut withdrawn = Vec::from_iter(self.mapped.extract_if(.., sets_field));
-        withdrawn.extend(self.differs.extract_if(.., sets_field));
+        let sets_field = |entry: &mut FieldOutcome| entry.template_field == Some(to);
+        let mut withdrawn = Vec::from_iter(self.mapped_fields.extract_if(.., sets_field));
+        withdrawn.extend(self.differing_fields.extract_if(.., sets_field));
 
-        for entry in withdrawn.iter().filter(|entry| entry.value.is_some()) {
-            self.unsupported(&entry.field, FieldDeviationReason::Superseded);
+        for entry in withdrawn.iter().filter(|entry| entry.old_value.is_some()) {
+            self.unsupported(&entry.old_field, FieldDeviationReason::Superseded);
         }
     }
 
     /// Corrects the entries about fees for a new chain on which gas is free.
     pub(super) fn note_free_gas(&mut self) {
-        for entry in self.differs.iter_mut().chain(&mut self.unsupported) {
+        for entry in self
+            .differing_fields
+            .iter_mut()
+            .chain(&mut self.unsupported_fields)
+        {
             if matches!(
-                entry.code,
+                entry.deviation_reason,
                 Some(FieldDeviationReason::FeeMarket | FieldDeviationReason::FixedFee)
             ) {
-                entry.code = Some(FieldDeviationReason::FreeGas);
+                entry.deviation_reason = Some(FieldDeviationReason::FreeGas);
                 entry.message = Some(FieldDeviationReason::FreeGas.to_string());
             }
         }
 
         // Without base fees, a fee recipient is paid exactly as on the old chain.
-        let pays_base_fees =
-            |entry: &mut FieldOutcome| entry.code == Some(FieldDeviationReason::BaseFees);
-        let recipients = self.differs.extract_if(.., pays_base_fees);
-        self.mapped.extend(recipients.map(|entry| FieldOutcome {
-            code: None,
-            message: None,
-            ..entry
-        }));
+        let pays_base_fees = |entry: &mut FieldOutcome| {
+            entry.deviation_reason == Some(FieldDeviationReason::BaseFees)
+        };
+        let recipients = self.differing_fields.extract_if(.., pays_base_fees);
+        self.mapped_fields
+            .extend(recipients.map(|entry| FieldOutcome {
+                deviation_reason: None,
+                message: None,
+                ..entry
+            }));
     }
 
     /// Returns a warning if the old genesis has settings that the import does not know.
     pub(super) fn unknown_settings(&self) -> Option<String> {
         let fields: Vec<&str> = self
-            .unsupported
+            .unsupported_fields
             .iter()
             .filter(|entry| entry.is_unknown())
-            .map(|entry| entry.field.as_str())
+            .map(|entry| entry.old_field.as_str())
             .collect();
         (!fields.is_empty()).then(|| {
             format!(
@@ -395,7 +411,7 @@ impl ImportReport {
             administrators: members.administrators.iter().copied().collect(),
             deployers: count(AccountRole::Deployer),
             senders: count(AccountRole::Sender),
-            anyone_sends: members.sender_allow_list.is_none(),
+            may_anyone_send: members.sender_allow_list.is_none(),
         });
     }
 }
@@ -407,8 +423,8 @@ impl ImportReport {
             accounts,
             contracts,
             slots,
-            root,
-            root_checked,
+            old_state_root: root,
+            is_root_verified: root_checked,
         } = &self.state;
         let root_check = if self.old_head.is_some() {
             "as in the last old block"
@@ -419,7 +435,7 @@ impl ImportReport {
         };
 
         let mut facts = Vec::from_iter(
-            self.client
+            self.old_chain_client
                 .map(|client| ("Client", client.name().to_owned())),
         );
         facts.extend([
@@ -457,7 +473,7 @@ impl ImportReport {
                 .iter()
                 .map(ToString::to_string)
                 .collect();
-            let others = if roles.anyone_sends {
+            let others = if roles.may_anyone_send {
                 "anyone can send"
             } else {
                 "nobody else can send"
@@ -483,12 +499,12 @@ impl fmt::Display for ImportReport {
         self.write_summary(f)?;
 
         let (unknown, unsupported): (Vec<_>, Vec<_>) = self
-            .unsupported
+            .unsupported_fields
             .iter()
             .partition(|entry| entry.is_unknown());
         for (heading, entries) in [
-            ("Mapped", self.mapped.iter().collect()),
-            ("Differs", self.differs.iter().collect()),
+            ("Mapped", self.mapped_fields.iter().collect()),
+            ("Differs", self.differing_fields.iter().collect()),
             ("No counterpart", unsupported),
             ("Unknown", unknown),
         ] {
@@ -498,13 +514,16 @@ impl fmt::Display for ImportReport {
 
             // Group the entries by reason, so that each reason is printed once, below its fields.
             let mut shown_reasons = Vec::new();
-            for reason in entries.iter().map(|entry| entry.code) {
+            for reason in entries.iter().map(|entry| entry.deviation_reason) {
                 if shown_reasons.contains(&reason) {
                     continue;
                 }
                 shown_reasons.push(reason);
 
-                for entry in entries.iter().filter(|entry| entry.code == reason) {
+                for entry in entries
+                    .iter()
+                    .filter(|entry| entry.deviation_reason == reason)
+                {
                     writeln!(f, "  {entry}")?;
                 }
                 if let Some(reason) = reason {
@@ -513,7 +532,7 @@ impl fmt::Display for ImportReport {
             }
         }
 
-        match &self.replay {
+        match &self.new_rules_comparison {
             Some(comparison) => write!(f, "\n{comparison}"),
             None => Ok(()),
         }

@@ -55,7 +55,10 @@ impl Imported {
 }
 
 fn reason(entries: &[FieldOutcome], field: &str) -> Option<FieldDeviationReason> {
-    entries.iter().find(|entry| entry.field == field)?.code
+    entries
+        .iter()
+        .find(|entry| entry.old_field == field)?
+        .deviation_reason
 }
 
 /// Imports, and checks that a chain may be formed from the result.
@@ -123,7 +126,7 @@ fn a_besu_genesis_is_translated() {
     ] {
         let new = of(&genesis);
         assert_eq!(
-            (new.report.client, new.report.chain_id),
+            (new.report.old_chain_client, new.report.chain_id),
             (Some(OldChainClient::Besu), 1337)
         );
         assert_eq!(
@@ -140,8 +143,8 @@ fn a_besu_genesis_is_translated() {
             json!({ "balance": "0x0", "code": "0x6001" })
         );
         let ImportReport {
-            differs,
-            unsupported,
+            differing_fields: differs,
+            unsupported_fields: unsupported,
             ..
         } = &new.report;
         for (entries, field, expected) in [
@@ -189,7 +192,7 @@ fn a_reward_needs_a_recipient() {
     let lost = import(&genesis, None, &[]).unwrap();
     assert!(lost.axolotl("blockReward").is_null());
     assert_eq!(
-        reason(&lost.report.unsupported, "config.ibft2.blockreward"),
+        reason(&lost.report.unsupported_fields, "config.ibft2.blockreward"),
         Some(FieldDeviationReason::NoRecipient)
     );
     let paid = import(
@@ -204,7 +207,7 @@ fn a_reward_needs_a_recipient() {
     );
     assert_eq!(paid.template["gasLimit"], "9000000");
     assert_eq!(
-        reason(&paid.report.unsupported, "gasLimit"),
+        reason(&paid.report.unsupported_fields, "gasLimit"),
         Some(FieldDeviationReason::Superseded)
     );
 }
@@ -243,7 +246,7 @@ fn a_goquorum_genesis_is_translated() {
         "qbft": { "blockPeriodSeconds": 1, "emptyBlockPeriodSeconds": 600, "blockReward": "7", "miningBeneficiary": B },
         "transitions": [{ "block": 5, "contractsizelimit": 48, "transactionSizeLimit": 128, "miner.gaslimit": 30_000_000 }],
     })));
-    assert_eq!(new.report.client, Some(OldChainClient::GoQuorum));
+    assert_eq!(new.report.old_chain_client, Some(OldChainClient::GoQuorum));
     assert_eq!(
         new.template["axolotl"],
         json!({
@@ -253,7 +256,10 @@ fn a_goquorum_genesis_is_translated() {
     );
     assert_eq!(new.template["gasLimit"], "30000000");
     assert_eq!(
-        reason(&new.report.unsupported, "config.privacyEnhancementsBlock"),
+        reason(
+            &new.report.unsupported_fields,
+            "config.privacyEnhancementsBlock"
+        ),
         Some(FieldDeviationReason::Privacy)
     );
 
@@ -293,7 +299,7 @@ fn a_clique_genesis_is_translated() {
         with_config(json!({ "londonBlock": 0, "osakaTime": 5, "clique": { "period": 5 } }));
     london["baseFeePerGas"] = "0x7".into();
     let new = of(&london);
-    assert_eq!(new.report.client, Some(OldChainClient::Geth));
+    assert_eq!(new.report.old_chain_client, Some(OldChainClient::Geth));
     assert_eq!(
         (new.axolotl("baseFeeFloor"), &new.template["baseFeePerGas"]),
         (&json!(7), &json!("7"))
@@ -317,7 +323,7 @@ fn a_polygon_edge_genesis_is_translated() {
             },
         }));
         assert_eq!(
-            (new.report.client, new.report.chain_id),
+            (new.report.old_chain_client, new.report.chain_id),
             (Some(OldChainClient::PolygonEdge), 100)
         );
         assert_eq!(new.template["gasLimit"], "5242880");
@@ -348,7 +354,7 @@ fn subnet_evm_genesis() -> Value {
 #[test]
 fn subnet_evm_grants_no_right_that_the_lists_denied() {
     let new = of(&subnet_evm_genesis());
-    assert_eq!(new.report.client, Some(OldChainClient::SubnetEvm));
+    assert_eq!(new.report.old_chain_client, Some(OldChainClient::SubnetEvm));
     assert_eq!(new.template["gasLimit"], "12000000");
     assert_eq!(*new.axolotl("baseFeeFloor"), 25_000_000_000_u64);
     assert_eq!(*new.axolotl("feeRecipient"), json!(D));
@@ -404,7 +410,7 @@ fn subnet_evm_allow_lists_are_dropped_only_if_a_verified_state_dump_lacks_them()
     let checked = import(&genesis, Some(old.lines().as_bytes()), &[]).unwrap();
     assert!(checked.axolotl("permissions").is_null());
     assert_eq!(
-        reason(&checked.report.differs, "allow lists"),
+        reason(&checked.report.differing_fields, "allow lists"),
         Some(FieldDeviationReason::ListOff)
     );
     let unchecked = import(&genesis, Some(br#"{"accounts":{}}"#), &[]).unwrap();
@@ -656,7 +662,11 @@ fn each_form_of_a_dump_gives_the_old_state() {
         let new = import_dump(dump).unwrap();
         let summary = &new.report.state;
         assert_eq!(
-            (summary.root, summary.root_checked, summary.accounts),
+            (
+                summary.old_state_root,
+                summary.is_root_verified,
+                summary.accounts
+            ),
             (old.root, has_root, 40),
             "{number}"
         );
@@ -754,7 +764,7 @@ fn accounts_that_a_new_chain_cannot_keep_are_adjusted() {
         json!({ "balance": "0x1", "nonce": "0x1", "storage": { "0x1": "0x2" } })
     );
     assert_eq!(
-        reason(&new.report.differs, &format!("alloc.{A}")),
+        reason(&new.report.differing_fields, &format!("alloc.{A}")),
         Some(FieldDeviationReason::StorageAlone)
     );
     assert_eq!(account(history.address).get("storage"), None);
@@ -847,7 +857,10 @@ fn other_formats_are_refused_by_name() {
     }
     let mut stray = with_config(json!({}));
     stray["params"] = json!({ "note": 1 });
-    assert_eq!(of(&stray).report.client, Some(OldChainClient::Geth));
+    assert_eq!(
+        of(&stray).report.old_chain_client,
+        Some(OldChainClient::Geth)
+    );
 }
 
 #[test]
@@ -916,13 +929,16 @@ fn an_axolotl_chain_continues_with_its_state_root() {
     let (genesis, dump) = (old.value().to_string(), dump.to_string());
     let new = import(&genesis, Some(dump.as_bytes()), &[]).unwrap();
     let (spec, _) = ChainSpec::from_document(new.genesis.clone()).unwrap();
-    assert_eq!(spec.genesis_block.header.state_root, new.report.state.root);
+    assert_eq!(
+        spec.genesis_block.header.state_root,
+        new.report.state.old_state_root
+    );
     // Both have the same stand-ins for validators and authority.
     assert_eq!(new.genesis.axolotl(), old.axolotl());
     assert_eq!((spec.chain_id(), spec.initial_gas_limit), (4242, 1 << 24));
     for field in ["axolotl.validators", "axolotl.authorityKey"] {
         assert_eq!(
-            reason(&new.report.unsupported, field),
+            reason(&new.report.unsupported_fields, field),
             Some(FieldDeviationReason::Governance)
         );
     }
@@ -949,7 +965,7 @@ fn a_development_chain_continues_as_an_ordinary_one() {
 
     assert!(!new.genesis.is_development());
     assert_eq!(
-        reason(&new.report.unsupported, "axolotl.developmentMode"),
+        reason(&new.report.unsupported_fields, "axolotl.developmentMode"),
         Some(FieldDeviationReason::DevelopmentMode)
     );
 }
@@ -973,7 +989,10 @@ fn scheduled_parameter_and_fork_changes_of_an_axolotl_chain_become_genesis_setti
     ] {
         let new = import(&genesis, Some(dump.as_bytes()), &[flag]).unwrap();
         assert_eq!(
-            reason(&new.report.differs, &format!("alloc.{FORKS_ADDRESS}")),
+            reason(
+                &new.report.differing_fields,
+                &format!("alloc.{FORKS_ADDRESS}")
+            ),
             Some(FieldDeviationReason::Schedules)
         );
         let (spec, _) = ChainSpec::from_document(new.genesis).unwrap();
@@ -982,7 +1001,10 @@ fn scheduled_parameter_and_fork_changes_of_an_axolotl_chain_become_genesis_setti
             (gas_limit, osaka_time)
         );
         assert_eq!(
-            (spec.initial_base_fee_floor, spec.has_permissions),
+            (
+                spec.initial_base_fee_floor,
+                spec.requires_roles_from_genesis
+            ),
             (0, true)
         );
     }
@@ -996,9 +1018,9 @@ fn besu_with(alloc: &Value) -> String {
 
 fn differs_by(new: &Imported, reason: FieldDeviationReason) -> bool {
     new.report
-        .differs
+        .differing_fields
         .iter()
-        .any(|entry| entry.code == Some(reason))
+        .any(|entry| entry.deviation_reason == Some(reason))
 }
 
 #[test]
@@ -1116,7 +1138,7 @@ fn only_the_alloc_that_the_old_client_reads_counts() {
             "{fields}"
         );
         assert_eq!(
-            reason(&new.report.unsupported, ignored),
+            reason(&new.report.unsupported_fields, ignored),
             Some(FieldDeviationReason::SecondAlloc),
             "{fields}"
         );
@@ -1128,7 +1150,11 @@ fn foundrys_dump_is_read() {
     let old = old();
     let accounts = old.anvil()["accounts"].take();
     assert_eq!(
-        import_dump(accounts.to_string()).unwrap().report.state.root,
+        import_dump(accounts.to_string())
+            .unwrap()
+            .report
+            .state
+            .old_state_root,
         old.root
     );
     // Together, the names exceed what one entry may have.

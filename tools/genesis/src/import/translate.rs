@@ -257,7 +257,7 @@ impl GenesisTranslator {
     ) -> Result<AllowLists, SettingFault> {
         format::check(&self.untranslated_settings, has_dump)?;
         let client = OldChainClient::of(&self.untranslated_settings);
-        self.report.client = Some(client);
+        self.report.old_chain_client = Some(client);
 
         // The reader sets an `alloc` to `false` if the old client ignores it.
         for alloc in self.untranslated_settings.take_subtree(".alloc") {
@@ -750,7 +750,7 @@ impl GenesisTranslator {
                 .then_some(FieldDeviationReason::BaseFees);
             match &recipient {
                 Some(address) => self.set(&field, RECIPIENT_FIELD, address.clone(), why),
-                None if self.report.client == Some(OldChainClient::Besu)
+                None if self.report.old_chain_client == Some(OldChainClient::Besu)
                     && field.any_address()?.is_some() =>
                 {
                     self.report.differs(
@@ -820,7 +820,7 @@ impl GenesisTranslator {
 
             match known_fields::reason_for(&field) {
                 reason @ (FieldDeviationReason::Forks | FieldDeviationReason::StackSize) => {
-                    self.report.differs(path, reason)
+                    self.report.differs(path, reason);
                 }
                 reason => self.report.unsupported(path, reason),
             }

@@ -11,7 +11,7 @@ fn roles(senders: &[Address], deployers: &[Address]) -> Vec<(Address, AccountRol
         senders: text(senders),
         deployers: text(deployers),
     };
-    args.members(&WalletArgs { wallet: None })
+    args.members(&WalletArgs { wallet_dir: None })
         .unwrap()
         .roles()
         .into_iter()

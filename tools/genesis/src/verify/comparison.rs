@@ -64,9 +64,12 @@ pub(super) struct RpcAnswerDifference {
     method: &'static str,
     params: Value,
     /// JSON pointer of the first value that differs; empty for the whole answer.
-    at: String,
-    old: String,
-    new: String,
+    #[serde(rename = "at")]
+    first_difference_json_pointer: String,
+    #[serde(rename = "old")]
+    old_chain_value: String,
+    #[serde(rename = "new")]
+    new_chain_value: String,
 }
 
 impl fmt::Display for RpcAnswerDifference {
@@ -74,9 +77,9 @@ impl fmt::Display for RpcAnswerDifference {
         let Self {
             method,
             params,
-            at,
-            old,
-            new,
+            first_difference_json_pointer: at,
+            old_chain_value: old,
+            new_chain_value: new,
         } = self;
         writeln!(f, "{method} {params} {at}\n  old: {old}\n  new: {new}")
     }
@@ -363,9 +366,9 @@ impl<'a> ChainComparison<'a> {
         self.differences.push(RpcAnswerDifference {
             method,
             params,
-            at: at.escape_debug().to_string(),
-            old: quote(old),
-            new: quote(new),
+            first_difference_json_pointer: at.escape_debug().to_string(),
+            old_chain_value: quote(old),
+            new_chain_value: quote(new),
         });
     }
 }

@@ -17,7 +17,7 @@ fn an_epoch_number_is_reserved_for_only_one_record() {
         let chain = chain(genesis);
         let record = EpochRecord {
             number: Epoch(number),
-            base_height: Height(head),
+            starts_after_height: Height(head),
             ..EpochRecord::genesis(&chain, Vec::new())
         };
         let records = RecordsArgs::default();
@@ -35,7 +35,7 @@ fn an_epoch_number_is_reserved_for_only_one_record() {
 fn an_appointment_number_is_reserved_for_only_one_authority_key_per_chain() {
     let dir = tempfile::tempdir().unwrap();
     let records = RecordsArgs {
-        records: Some(dir.path().join("elsewhere")),
+        signed_records_dir: Some(dir.path().join("elsewhere")),
     };
     let appoints = |genesis, generation, seed| {
         let appointment = Appointment {

@@ -46,7 +46,7 @@ fn report() -> PendingRecordReport {
         predecessor_record: predecessor,
         params_before_record: ParamsSchedule::default(),
         quorum_rule: old.rule(),
-        timing: ConsensusTiming::default(),
+        consensus_timing: ConsensusTiming::default(),
         offline_keys: None,
     }));
     report

@@ -66,7 +66,7 @@ impl BackupRetention {
                 copies.missing(&blocks_on_timeline(old).unwrap_or_else(|| old.blocks()));
 
             // A state-only backup is not meant to preserve blocks.
-            let must_keep_last_copies = !self.may_remove_last_copy && !old.summary.state_only;
+            let must_keep_last_copies = !self.may_remove_last_copy && !old.summary.is_state_only;
             let reason = if old.summary.height > new.summary.height {
                 Some(ReasonToKeepBackup::LaterBlocks)
             } else if must_keep_last_copies && !last_copies.is_empty() {

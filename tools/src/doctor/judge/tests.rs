@@ -102,7 +102,7 @@ fn expect(finding: &DoctorFinding, verdict: CheckResult, words: &str) {
     assert_eq!(finding.verdict, verdict, "{finding:?}");
     let text = format!(
         "{}. {}",
-        finding.found,
+        finding.observation,
         finding.advice.as_deref().unwrap_or_default()
     );
     assert!(text.contains(words), "no {words:?} in {text:?}");
@@ -153,7 +153,7 @@ fn registry_faults_are_reported() {
         registry(facts).local_clock_ahead_ms = None;
     });
     expect(&finding, Fail, "--without-registry");
-    assert!(!finding.found.contains("second line"));
+    assert!(!finding.observation.contains("second line"));
     let finding = after("registry", |facts| {
         registry(facts).status = observation_error("no registry answers at X");
         registry(facts).other_replica_errors =
@@ -214,7 +214,7 @@ fn closed_or_foreign_ports_are_reported() {
     });
     expect(&finding, CheckResult::Fail, "set HTTP_PORT");
     let finding = after("ports", |facts| {
-        facts.ports.p2p.1 = PortListenerKind::Nobody
+        facts.ports.p2p.1 = PortListenerKind::Nobody;
     });
     expect(&finding, CheckResult::Warn, "50051 (libp2p)");
 }
@@ -229,7 +229,7 @@ fn a_full_damaged_or_unwritable_disk_is_reported() {
         let finding = after("disk", |facts| facts.disk.free_bytes = Ok(free));
         expect(&finding, verdict, "free in /data");
     }
-    let finding = after("disk", |facts| node(facts).damaged_blocks = 2);
+    let finding = after("disk", |facts| node(facts).damaged_block_count = 2);
     expect(&finding, CheckResult::Fail, "2 stored blocks are damaged");
     let finding = after("disk", |facts| facts.disk.is_writable = false);
     expect(&finding, CheckResult::Fail, "not writable");
@@ -279,12 +279,12 @@ fn unreachable_validators_are_reported() {
 #[test]
 fn nodes_that_do_not_vote_are_reported() {
     let finding = after("vote", |facts| {
-        node(facts).unfit_reason = Some(Notice::new(
+        node(facts).unfit_to_vote_reason = Some(Notice::new(
             "unfit_missing_log",
             "the consensus log is missing",
         ));
         node(facts).is_validator = false;
-        node(facts).voting = false;
+        node(facts).is_voting = false;
     });
     expect(
         &finding,
@@ -293,7 +293,7 @@ fn nodes_that_do_not_vote_are_reported() {
     );
     let finding = after("vote", |facts| {
         facts.registry = None;
-        node(facts).unfit_reason = Some(Notice::new(
+        node(facts).unfit_to_vote_reason = Some(Notice::new(
             "unfit_damaged_log",
             "the consensus log is damaged",
         ));
@@ -315,10 +315,10 @@ fn nodes_that_do_not_vote_are_reported() {
         CheckResult::Warn,
         "node3 is not voting (no vote of it",
     );
-    let finding = after("vote", |facts| node(facts).voting = false);
+    let finding = after("vote", |facts| node(facts).is_voting = false);
     expect(&finding, CheckResult::Warn, "does not vote yet");
     let finding = after("vote", |facts| {
-        node(facts).voting = false;
+        node(facts).is_voting = false;
         node(facts).is_validator = false;
     });
     expect(&finding, CheckResult::Ok, "not a validator in epoch 0");

@@ -17,8 +17,8 @@ fn maintenance_begin_succeeds_only_once_the_requested_zone_is_ready_and_end_once
             zone: zone.parse().unwrap(),
             phase,
             expires_at: String::new(),
-            nodes: Vec::new(),
-            waits_for: None,
+            nodes_allowed_down: Vec::new(),
+            waiting_reason: None,
         });
         assert_eq!(
             progress_of_begin(&own, maintenance.as_ref()).stage,

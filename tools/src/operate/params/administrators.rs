@@ -25,7 +25,10 @@ pub(super) async fn confirm(
 ) -> anyhow::Result<()> {
     let status = operation.registry.status().await?;
     let mut lines = Vec::new();
-    if !super::params_of(&status)?.in_force.requires_account_roles {
+    if !super::params_of(&status)?
+        .params_in_force
+        .requires_account_roles
+    {
         lines.push(format!(
             "This switches permissions on permanently. Only the administrators ({roles}), and accounts to which they give a role, can \
              then send transactions. Without owners or offline keys, nobody else can ever replace them."
@@ -54,7 +57,7 @@ pub(super) async fn node_of(
 ) -> anyhow::Result<JsonRpcClient> {
     let setting = |name| sources.get(Role::Client, name).map(|value| value.text);
     let endpoint = EndpointArgs {
-        rpc: String::new(),
+        rpc_url: String::new(),
         token: RpcTokenArgs {
             rpc_token_file: setting("RPC_TOKEN_FILE").map(Into::into),
         },
@@ -68,7 +71,7 @@ pub(super) async fn node_of(
             let validator = status
                 .nodes
                 .values()
-                .find(|node| node.voting)
+                .find(|node| node.is_voting)
                 .map(|node| node.rpc_url.clone());
             let url = setting("AXOLOTL_RPC")
                 .or(validator)
@@ -94,10 +97,14 @@ async fn address_warnings(
     sources: &SettingSources,
 ) -> anyhow::Result<Vec<String>> {
     let node = node_of(target, status, sources).await?;
-    let has_fees = super::params_of(status)?.in_force.base_fee_floor > 0;
+    let has_fees = super::params_of(status)?.params_in_force.base_fee_floor > 0;
 
     let mut warnings = Vec::new();
-    for account in roles.grant.iter().map(|account| Address::from(account.0)) {
+    for account in roles
+        .accounts_to_grant
+        .iter()
+        .map(|account| Address::from(account.0))
+    {
         if node.nonce(account).await? == 0 {
             warnings.push(format!(
                 "{account} has never sent a transaction on this chain, so it may be mistyped."
@@ -110,7 +117,11 @@ async fn address_warnings(
         }
     }
 
-    for account in roles.revoke.iter().map(|account| Address::from(account.0)) {
+    for account in roles
+        .accounts_to_revoke
+        .iter()
+        .map(|account| Address::from(account.0))
+    {
         let role: U256 = node
             .get(
                 "eth_getStorageAt",

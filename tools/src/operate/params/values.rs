@@ -76,9 +76,11 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
         }
         Param::FeeRecipient => update.fee_recipient = Some(parse_checksummed_address(text)?),
         Param::AccountRules if text.eq_ignore_ascii_case("none") => {
-            update.account_rules = Some(AccountAddress::ZERO);
+            update.account_rules_contract = Some(AccountAddress::ZERO);
         }
-        Param::AccountRules => update.account_rules = Some(parse_checksummed_address(text)?),
+        Param::AccountRules => {
+            update.account_rules_contract = Some(parse_checksummed_address(text)?);
+        }
         Param::BlockReward => {
             let reward = u128::try_from(wei()?).ok();
             update.block_reward = Some(Wei(reward.context("expected less than 2^128 wei")?));
@@ -92,7 +94,8 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
         }
         Param::OldestRelease => {
             let known = OldestRelease::VARIANTS.join(" or ");
-            update.oldest_release = Some(text.parse().map_err(|_| anyhow!("expected {known}"))?);
+            update.oldest_allowed_release =
+                Some(text.parse().map_err(|_| anyhow!("expected {known}"))?);
         }
         Param::Permissions => {
             let advice = "name the administrators, separated by commas. Permissions cannot be switched off, but an administrator can give \
@@ -101,19 +104,19 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
             for account in text.split(',').map(str::trim) {
                 match account.strip_prefix('-') {
                     Some(account) => roles
-                        .revoke
+                        .accounts_to_revoke
                         .push(parse_checksummed_address(account).context(advice)?),
                     None => roles
-                        .grant
+                        .accounts_to_grant
                         .push(parse_checksummed_address(account).context(advice)?),
                 }
             }
 
             // Sort the accounts, so that the same accounts in any order make the same proposal.
-            roles.grant.sort_by_key(|account| account.0);
-            roles.revoke.sort_by_key(|account| account.0);
+            roles.accounts_to_grant.sort_by_key(|account| account.0);
+            roles.accounts_to_revoke.sort_by_key(|account| account.0);
 
-            match (&roles.grant[..], &roles.revoke[..]) {
+            match (&roles.accounts_to_grant[..], &roles.accounts_to_revoke[..]) {
                 // Use the field for a single administrator if possible: every release can read it.
                 ([only], []) => update.permissions_administrator = Some(*only),
                 ([], _) => bail!(

@@ -33,11 +33,11 @@ use super::{StoreCommandArgs, as_leader};
 #[derive(Debug, Args)]
 pub struct AppointArgs {
     /// File with the new authority key, unless AUTHORITY_COMMAND signs with it.
-    #[arg(long, value_name = "FILE")]
-    authority_key: Option<PathBuf>,
+    #[arg(id = "authority_key", long = "authority-key", value_name = "FILE")]
+    new_authority_key_file: Option<PathBuf>,
     /// Appointment of that key, from `axolotl authority appoint` or `axolotl owner appoint`.
-    #[arg(long, value_name = "FILE")]
-    appointment: PathBuf,
+    #[arg(id = "appointment", long = "appointment", value_name = "FILE")]
+    authority_appointment_file: PathBuf,
     #[command(flatten)]
     registry: StoreCommandArgs,
 }
@@ -49,7 +49,10 @@ impl AppointArgs {
         password: Option<&str>,
     ) -> anyhow::Result<(AuthorityKeyLocation, Appointment)> {
         let missing = |file: &Path| format!("{}: there is no such file", file.display());
-        let key = match (&self.authority_key, self.registry.secrets.signing.command()) {
+        let key = match (
+            &self.new_authority_key_file,
+            self.registry.secrets.authority_signing_program.command(),
+        ) {
             (Some(file), None) => AuthorityKeyLocation::Here(
                 read_key(file, password)?.with_context(|| missing(file))?,
             ),
@@ -59,7 +62,7 @@ impl AppointArgs {
             ),
         };
 
-        let file = &self.appointment;
+        let file = &self.authority_appointment_file;
         let appointment = read_appointment(file)?.with_context(|| missing(file))?;
         ensure!(
             appointment.authority_key == key.public(),
@@ -78,7 +81,7 @@ impl AppointArgs {
 /// Runs the command, and returns the text to print.
 pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
     let secrets = &args.registry.secrets;
-    let data_dir = &secrets.token.data_dir;
+    let data_dir = &secrets.admin_token.data_dir;
     let key_path = std::path::absolute(secrets.key_path())?;
     let password = password::read_key_password(secrets.key_password_file.as_deref())?;
     let password = password.as_ref().map(|password| password.as_str());
@@ -138,7 +141,7 @@ async fn change_store(
     appointment: Appointment,
     installed: InstalledAuthority,
 ) -> anyhow::Result<bool> {
-    let data_dir = &args.secrets.token.data_dir;
+    let data_dir = &args.secrets.admin_token.data_dir;
     let mut witnessed = witness.get();
     let directory = store::directory(data_dir);
     let local = directory

@@ -79,18 +79,18 @@ fn position(height: u64, moves_seat: bool) -> ChainEndSummary {
         height: Height(height),
         hash: Hash([height as u8; 32]),
         timestamp: height,
-        epoch: Epoch(10 + u64::from(moves_seat && height == LAST)),
-        validators: seats(height, moves_seat).map(member).into(),
+        next_block_epoch: Epoch(10 + u64::from(moves_seat && height == LAST)),
+        next_block_validators: seats(height, moves_seat).map(member).into(),
         quorum: 3,
         min_survivors_for_recovery: 2,
         authority_generation: 0,
-        ownership: None,
+        chain_ownership: None,
     }
 }
 
 fn in_epoch(epoch: u64) -> ChainEndSummary {
     ChainEndSummary {
-        epoch: Epoch(epoch),
+        next_block_epoch: Epoch(epoch),
         ..position(LAST, false)
     }
 }
@@ -120,7 +120,7 @@ fn disks_of(fates: &[Fate], moves_seat: bool) -> Vec<SurvivingDisk> {
                 public_key,
             },
             held_blocks: HeldBlocks {
-                oldest_block: Height(1),
+                oldest_block_height: Height(1),
                 chain_end: position,
             },
             genesis_height: Origin::ZERO,
@@ -218,7 +218,7 @@ fn disks_and_backups_are_ranked_by_timeline_then_height_then_epoch() {
 fn restarting_from_a_block_before_a_change_of_owners_or_authority_key_is_refused() {
     let owner = Owner::new("acme".parse().unwrap(), PublicKey([7; 32]));
     let owned = |owner: &Owner, charter: Option<OwnersCharter>| ChainEndSummary {
-        ownership: Some(Ownership {
+        chain_ownership: Some(Ownership {
             governance: None,
             owners: vec![owner.clone()],
             seats: Vec::new(),
@@ -471,7 +471,7 @@ fn the_exhaustive_plan_check_detects_each_deliberately_injected_planner_bug() {
 fn a_validator_whose_disk_lacks_a_vote_it_signed_does_not_count_towards_the_quorum() {
     let end = position(LAST, false);
     let certificate = CommitCertificate {
-        epoch: end.epoch,
+        epoch: end.next_block_epoch,
         height: end.height,
         round: Default::default(),
         block_hash: end.hash,

@@ -42,6 +42,6 @@ async fn blocks_below_a_nonzero_genesis_height_are_neither_restartable_nor_repor
             .contains("History")
     };
     assert!(!lacks_history(&mut survey));
-    survey.disks[0].state.held_blocks.oldest_block = HIGH_ORIGIN.first_block().next();
+    survey.disks[0].state.held_blocks.oldest_block_height = HIGH_ORIGIN.first_block().next();
     assert!(lacks_history(&mut survey));
 }

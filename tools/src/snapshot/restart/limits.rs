@@ -53,8 +53,8 @@ pub(crate) fn restart_epoch(
     }
 
     // Nodes refuse a record that is more than `MAX_EPOCH_STEP` above the epoch that it succeeds.
-    let highest = highest.max(base.epoch);
-    let free_numbers = (base.epoch.0 + MAX_EPOCH_STEP).saturating_sub(highest.0);
+    let highest = highest.max(base.next_block_epoch);
+    let free_numbers = (base.next_block_epoch.0 + MAX_EPOCH_STEP).saturating_sub(highest.0);
     if free_numbers == 0 {
         return Err(RestartRefusal::NoEpoch(base.height, highest));
     }
@@ -69,7 +69,7 @@ pub(crate) fn restart_epoch(
 /// Returns whether two positions have the same authority, owners, revocations and charter.
 fn has_same_governance(one: &ChainEndSummary, other: &ChainEndSummary) -> bool {
     let owners = |position: &ChainEndSummary| {
-        let ownership = position.ownership.clone();
+        let ownership = position.chain_ownership.clone();
         ownership.map(|ownership| (ownership.owners, ownership.charter))
     };
     one.authority_generation == other.authority_generation && owners(one) == owners(other)

@@ -70,7 +70,7 @@ impl OwnEndpoints {
     ) -> Option<Self> {
         let has_own_registry = matches!(target, LocatedChain::Local(_))
             || Path::new(SERVICE_DIRECTORY).exists()
-            || ChainHome::new(chain.registry.local.home.as_deref())
+            || ChainHome::new(chain.registry.local_chain.local_chain_dir.as_deref())
                 .is_ok_and(|home| home.is_marked());
 
         (!has_own_registry && !names_chain(chain, sources)).then(|| Self::of_local_node(sources))
@@ -163,7 +163,7 @@ fn is_on_member_machine(sources: &SettingSources) -> bool {
 /// Returns whether the user has named a registry or a local chain. A node's `REGISTRY_URL`
 /// setting does not count.
 fn names_chain(chain: &ChainArgs, sources: &SettingSources) -> bool {
-    chain.registry.local.docker
+    chain.registry.local_chain.should_use_docker_chain
         || chain.data_dir.is_some()
         || is_flag(sources, "AXOLOTL_HOME")
         || is_flag(sources, "REGISTRY_URL")

@@ -23,7 +23,7 @@ pub(crate) fn render(survey: &MemberSurvey, now: SystemTime, colours: bool) -> S
     );
 
     let newest = survey.newest();
-    let view = newest.and_then(|status| status.view.as_deref());
+    let view = newest.and_then(|status| status.chain_view.as_deref());
     lines.extend(newest.map(|status| headline(status, now)));
     for node in &survey.nodes {
         let summary = node.status.as_ref().map(summary);
@@ -35,7 +35,7 @@ pub(crate) fn render(survey: &MemberSurvey, now: SystemTime, colours: bool) -> S
         return lines.join("\n") + "\n";
     };
     lines.extend(proposal_lines(view));
-    lines.extend(view.registry.iter().flat_map(registry_lines));
+    lines.extend(view.registry_view.iter().flat_map(registry_lines));
 
     let rows = Vec::from_iter(view.validators.iter().map(|seat| row(seat, view)));
     let seats = table::render(["VALIDATOR", "OWNER", "VOTES", "REACHED"], &rows, colours);
@@ -49,7 +49,7 @@ fn describe(condition: &HealthCondition, colours: bool) -> String {
         ("Warning", Colour::Yellow)
     };
     let reporter = condition
-        .node
+        .affected_node
         .as_ref()
         .map_or(String::new(), |node| format!(", as {node} reports"));
 
@@ -65,7 +65,7 @@ fn headline(status: &NodeSelfStatus, now: SystemTime) -> String {
         "Chain {chain}, height {}, epoch {}",
         status.height, status.epoch
     );
-    let Some(view) = &status.view else {
+    let Some(view) = &status.chain_view else {
         return position;
     };
 
@@ -80,7 +80,7 @@ fn headline(status: &NodeSelfStatus, now: SystemTime) -> String {
 
 /// Describes a node's label, role, owner and height.
 fn summary(status: &NodeSelfStatus) -> String {
-    let view = status.view.as_deref();
+    let view = status.chain_view.as_deref();
     let kind = match view {
         Some(view) if view.is_follower => "a follower",
         _ if status.is_validator => "a validator",
@@ -91,7 +91,7 @@ fn summary(status: &NodeSelfStatus) -> String {
         .as_ref()
         .map_or(String::new(), |label| format!("{label}, "));
     let owner = view
-        .and_then(|view| view.owner.as_ref())
+        .and_then(|view| view.node_owner.as_ref())
         .map_or(String::new(), |owner| format!(" of {owner}"));
 
     let summary = format!("{label}{kind}{owner}, at block {}", status.height);
@@ -106,7 +106,7 @@ fn summary(status: &NodeSelfStatus) -> String {
 
 fn proposal_lines(view: &ChainView) -> Vec<String> {
     let mut lines = Vec::from_iter(
-        view.proposal
+        view.governance_proposal
             .iter()
             .map(|proposal| format!("Proposal {proposal}")),
     );
@@ -122,10 +122,10 @@ fn proposal_lines(view: &ChainView) -> Vec<String> {
 fn registry_lines(registry: &RegistryView) -> Vec<String> {
     let mut lines = vec![format!(
         "The registry says: spares ready: {}",
-        registry.spare_count
+        registry.owner_ready_spare_count
     )];
 
-    for node in &registry.nodes {
+    for node in &registry.own_nodes {
         let detail = node
             .state_explanation
             .as_ref()
@@ -155,7 +155,7 @@ fn row(seat: &ValidatorView, view: &ChainView) -> [Cell; 4] {
     [
         plain(seat.node_id.as_str()),
         plain(owner.map_or("-".to_owned(), ToString::to_string)),
-        answer(seat.voting),
+        answer(seat.has_voted_recently),
         // A follower has no connection to validators.
         answer((!view.is_follower).then_some(seat.is_reachable)),
     ]

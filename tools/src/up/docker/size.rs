@@ -48,7 +48,7 @@ pub(super) fn record(
         // No block carries the restart's record yet, so the chain still ends with the validators
         // that were lost.
         let holdings = HeldBlocks::of(&read_chain(&first_node_dir, &node_password(args))?)?;
-        let target = holdings.chain_end.validators.len();
+        let target = holdings.chain_end.next_block_validators.len();
         if target > nodes {
             store.write(&StoreWrite::ValidatorTarget(StoredValidatorTarget {
                 requested_validators: target,

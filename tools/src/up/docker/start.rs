@@ -379,7 +379,7 @@ async fn await_ready(
             let awaits_take_over = args.is_restored() && needs_take_over(&status);
             if !awaits_take_over
                 && has_target_nodes(&status, |_| false)
-                && status.consensus_possible
+                && status.is_consensus_possible
             {
                 let gateway = GatewayStatus::local(gateway_address, CALL_TIMEOUT).await?;
                 if gateway.is_ready() {

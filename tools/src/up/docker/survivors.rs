@@ -21,7 +21,7 @@ pub(super) async fn start(
     mut variables: BTreeMap<String, String>,
 ) -> anyhow::Result<()> {
     let status = registry.status().await?;
-    if status.consensus_possible {
+    if status.is_consensus_possible {
         return Ok(());
     }
 

@@ -15,7 +15,7 @@ fn table(total: usize) -> Arc<ConnectionTable> {
 }
 
 fn is_closed(place: &ConnectionPermit) -> bool {
-    place.connection.slot.evicted.is_cancelled()
+    place.connection.slot.eviction_signal.is_cancelled()
 }
 
 #[test]

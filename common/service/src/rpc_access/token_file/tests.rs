@@ -47,7 +47,7 @@ fn a_file_without_tokens_admits_nobody_until_it_is_repaired() {
             assert!(file.grant(shown).is_none());
         }
         assert!(file.outgoing().is_none());
-        assert_eq!(file.metrics().is_file_valid.get(), 0);
+        assert_eq!(file.metrics().is_token_file_valid.get(), 0);
         file.apply(Ok(both("*"))).unwrap();
         assert!(file.grant(ADMIN).is_some());
     }

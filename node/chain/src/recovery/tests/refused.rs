@@ -123,7 +123,7 @@ fn a_malformed_or_invalid_recovery_record_is_refused_and_changes_nothing() {
         ..good()
     };
     let bare = EpochRecord {
-        handover: None,
+        lost_epoch_handover: None,
         ..good()
     };
     for false_one in [
@@ -153,10 +153,17 @@ fn a_malformed_or_invalid_recovery_record_is_refused_and_changes_nothing() {
         }),
         ("a member that has not sealed", |r| r.members[2] = member(3)),
         ("too few survivors", |r| {
-            r.handover.as_mut().unwrap().seal_statements.pop();
+            r.lost_epoch_handover
+                .as_mut()
+                .unwrap()
+                .seal_statements
+                .pop();
         }),
         ("adopted, but nothing was locked", |r| {
-            r.handover.as_mut().unwrap().finalizes_locked_base_block = true;
+            r.lost_epoch_handover
+                .as_mut()
+                .unwrap()
+                .finalizes_locked_base_block = true;
         }),
     ];
     for (what, change) in changes {

@@ -26,7 +26,7 @@ pub(super) fn by_successor(chain: &Chain, generation: u64, record: EpochRecord) 
     let approve = |seed| Approval::new(chain, &decision, &key(seed));
     appointment.approvals = [91, 93].map(approve).into();
     SignedRecord {
-        appointment: Some(Box::new(appointment)),
+        authority_appointment: Some(Box::new(appointment)),
         ..record.sign(chain, &successor)
     }
 }
@@ -34,7 +34,7 @@ pub(super) fn by_successor(chain: &Chain, generation: u64, record: EpochRecord) 
 #[test]
 fn the_newest_epoch_signing_authority_is_remembered_after_replay_checkpoint_and_state_sync() {
     let (peer_dir, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let generation = |chain: &Chain| chain.head().authority_generation;
+    let generation = |chain: &Chain| chain.head().highest_authority_generation;
     let peer = open_guarded(peer_dir.path());
     grow_by(&peer, 2, &[1, 2, 3]);
     plan(&peer, 1, [1, 2, 3, 8], &[1, 2, 3]);
@@ -44,7 +44,7 @@ fn the_newest_epoch_signing_authority_is_remembered_after_replay_checkpoint_and_
     assert_eq!(generation(&peer), 1, "by a planned record");
     grow_by(&peer, 6, &[1, 2, 3]);
 
-    let succeeds = peer.head().validators.record_hash();
+    let succeeds = peer.head().next_block_validators.record_hash();
     let draft = draft(&peer, 5, succeeds, &[1, 2], &[1, 2, 5, 6], None);
     let record = SignedRecord {
         draft_acknowledgements: sign(&peer, draft.clone(), &[1, 2, 5]).draft_acknowledgements,

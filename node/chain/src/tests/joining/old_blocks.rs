@@ -67,7 +67,7 @@ fn a_forged_certificate_that_backfill_missed_is_detected_on_use_and_repaired() {
         .shared
         .log_block(
             &stored.block,
-            &forged.block,
+            &forged.encoded_block,
             &forged.proof,
             Some(&stored.receipts),
         )
@@ -164,7 +164,7 @@ fn the_scrub_marks_blocks_that_an_earlier_release_stored_without_receipts() {
     let (stored, raw) = (chain.block(Height(7)).unwrap().unwrap(), given(&peer, 7));
     chain
         .shared
-        .log_block(&stored.block, &raw.block, &raw.proof, None)
+        .log_block(&stored.block, &raw.encoded_block, &raw.proof, None)
         .unwrap();
     let mut scrub = BlockLogScrub::new(chain.clone());
     while scrub.step().unwrap() != BlockScrubOutcome::End {}

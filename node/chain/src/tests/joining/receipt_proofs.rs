@@ -37,7 +37,7 @@ fn open_with(change: impl FnOnce(&mut Value)) -> (TempDir, Chain) {
 fn restore(chain: &Chain) {
     let head = chain.head();
     let record = restart_record(
-        &head.validators,
+        &head.next_block_validators,
         (head.height(), Hash(head.hash.0)),
         [11, 12, 13, 14].map(member).into(),
     );
@@ -64,7 +64,7 @@ fn eventful(name: &str) -> (TempDir, Chain) {
         .activate(&record, Some(&block.encoded_block))
         .unwrap();
     grow_by(&chain, 8, &[1, 2, 5]);
-    let succeeds = chain.head().validators.record_hash();
+    let succeeds = chain.head().next_block_validators.record_hash();
     let forced = EpochRecord {
         kind: RecordKind::Forced,
         ..draft(&chain, 6, succeeds, &[1], &[1, 21, 22, 23], None)
@@ -157,7 +157,7 @@ fn verified(chain: &Chain, height: u64, index: usize) -> VerifiedReceipt {
     let stored = chain.block(Height(height)).unwrap().unwrap();
     let (tx, receipt) = (&stored.block.transactions[index], &stored.receipts[index]);
     assert_eq!(
-        (found.transaction, found.from, found.value),
+        (found.transaction_hash, found.from, found.value),
         (tx.hash(), tx.sender(), tx.value())
     );
     assert_eq!(
@@ -382,7 +382,7 @@ fn proofs_are_paged_and_served_after_pruning_and_state_sync() {
     chain.publish().unwrap();
     chain.close().unwrap();
     let query = ProofQuery {
-        trusted_block: Some(Height(1_200)),
+        trusted_block_height: Some(Height(1_200)),
         ..ProofQuery::default()
     };
     let first = prove(&chain, (Height(20), 1), query).unwrap();

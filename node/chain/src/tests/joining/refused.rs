@@ -66,7 +66,7 @@ fn state_sync_refuses_invalid_or_out_of_order_epoch_blocks_and_wrong_receipts() 
         "{fault:?}"
     );
     let garbage = RawBlock {
-        block: Bytes::from_static(b"garbage"),
+        encoded_block: Bytes::from_static(b"garbage"),
         ..blocks[0].clone()
     };
     let fault = refused(0, &garbage);
@@ -149,11 +149,11 @@ fn state_sync_ignores_forged_epoch_records_and_proofs_resent_with_a_verified_blo
     let stranger = EpochRecord {
         number: Epoch(7),
         kind: RecordKind::Recovery,
-        predecessor_hash: peer.head().validators.record_hash(),
+        predecessor_hash: peer.head().next_block_validators.record_hash(),
         members: vec![member(66)],
-        base_height: Height(31),
+        starts_after_height: Height(31),
         expiry_height: None,
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     };
     let stranger = stranger.sign(&peer.spec().chain, &key(66));
@@ -187,7 +187,7 @@ fn state_sync_keeps_the_receipts_of_local_blocks_and_refuses_a_forked_peer() {
     follow(&chain, &peer, 40);
     let copy = begin(&peer, &chain);
     let block = chain.block(Height(31)).unwrap().unwrap();
-    assert!(!block.receipts_lost && block.receipts.len() == 2);
+    assert!(!block.are_receipts_lost && block.receipts.len() == 2);
     drop(copy);
     join(&chain, &peer);
     check_head(&chain, &peer, SERVED);
@@ -225,7 +225,7 @@ fn backfill_refuses_a_whole_batch_if_one_block_proof_or_receipt_is_wrong() {
     for (number, wrong) in [
         other.clone(),
         unsigned,
-        change(&|r| r.block = other.block.clone()),
+        change(&|r| r.encoded_block = other.encoded_block.clone()),
         change(&|r| r.proof = other.proof.clone()),
         change(&|r| r.receipts = other.receipts.clone()),
         change(&|r| r.receipts = Some(Bytes::new())),

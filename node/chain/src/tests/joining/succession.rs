@@ -17,7 +17,7 @@ fn numbers(chain: &Chain) -> Vec<u64> {
 fn a_node_finds_every_epoch_record_after_state_sync_without_fetching_older_blocks() {
     let (theirs, dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let peer = many_epochs(theirs.path());
-    let newest = peer.head().validators.epoch().0;
+    let newest = peer.head().next_block_validators.epoch().0;
     assert_eq!(numbers(&peer), [0, 3, 5, 8, newest]);
     let chain = open_four(dir.path(), options(NEVER));
     join(&chain, &peer);

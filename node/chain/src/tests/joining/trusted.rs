@@ -151,7 +151,7 @@ fn a_certified_block_is_refused_if_its_validator_change_lacks_the_authoritys_sig
     // The first block that begins an epoch, once more, with a record that somebody else signed.
     let head = served(&peer, &chain).proof.height();
     let mut forged = epochs(&peer, head, Height(0)).remove(0);
-    let mut block = Block::decode(&forged.block, CHAIN_ID.into(), &|_| None).unwrap();
+    let mut block = Block::decode(&forged.encoded_block, CHAIN_ID.into(), &|_| None).unwrap();
     let record = block.record().unwrap().record;
     let chain_ref = &chain.spec().chain;
     let request = encode_record(&record.sign(chain_ref, &key(66)));
@@ -173,7 +173,7 @@ fn a_certified_block_is_refused_if_its_validator_change_lacks_the_authoritys_sig
     certificate.signatures = [1, 2, 3]
         .map(|seed| (key(seed).public(), key(seed).sign(&vote)))
         .to_vec();
-    forged.block = Block::new(block.header, block.transactions, block.requests)
+    forged.encoded_block = Block::new(block.header, block.transactions, block.requests)
         .encode()
         .into();
     let fault = StateSyncEpochWalk::new(chain).follow(&forged).unwrap_err();
@@ -238,16 +238,22 @@ fn the_ancestry_check_accepts_only_consecutive_descendants_of_the_trusted_block(
     let raw = chain.raw_blocks(Height(1), 1_000, usize::MAX).unwrap();
     let trusted = chain.block(Height(50)).unwrap().unwrap();
     let mut lineage = TrustedBlockDescendant::new(Height(50), trusted.hash);
-    assert!(lineage.ends_with(&raw[49].block) && !lineage.ends_with(&raw[48].block));
-    assert!(!lineage.follow(&raw[49].block) && !lineage.follow(&raw[51].block));
+    assert!(
+        lineage.ends_with(&raw[49].encoded_block) && !lineage.ends_with(&raw[48].encoded_block)
+    );
+    assert!(!lineage.follow(&raw[49].encoded_block) && !lineage.follow(&raw[51].encoded_block));
     assert!(!lineage.follow(b"garbage"));
     for block in &raw[50..] {
-        assert!(lineage.follow(&block.block), "{}", block.proof.height());
+        assert!(
+            lineage.follow(&block.encoded_block),
+            "{}",
+            block.proof.height()
+        );
     }
     assert_eq!(lineage.height(), Height(HEAD));
-    assert!(lineage.ends_with(&raw[HEAD as usize - 1].block));
+    assert!(lineage.ends_with(&raw[HEAD as usize - 1].encoded_block));
     let mut other = TrustedBlockDescendant::new(Height(50), trusted.block.header.parent_hash);
-    assert!(!other.follow(&raw[50].block));
+    assert!(!other.follow(&raw[50].encoded_block));
 }
 
 #[test]

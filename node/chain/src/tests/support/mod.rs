@@ -266,7 +266,7 @@ pub(crate) fn receipt_proof(
     use axolotl_chain::receipt_proof::{ProofQuery, prove};
     let page = |query| prove(chain, (Height(height), index), query).unwrap();
     let mut proof = page(ProofQuery {
-        trusted_block: trusted.map(Height),
+        trusted_block_height: trusted.map(Height),
         ..ProofQuery::default()
     });
     while let Some(next) = proof.next_page_query {

@@ -29,8 +29,8 @@ pub(crate) fn ballot(attempt: u64) -> Ballot {
         id: StartId([1; 16]),
     };
     Ballot {
-        registry_start: start,
-        attempt,
+        opening_registry_run: start,
+        attempt_number: attempt,
     }
 }
 
@@ -56,7 +56,10 @@ fn signed_votes(
 
 /// The certificate of a block on the tip.
 pub(crate) fn decided(chain: &Chain, block: &ExecutedBlock, voters: &[u8]) -> CommitCertificate {
-    let (epoch, height) = (chain.tip().validators.epoch(), chain.tip().height().next());
+    let (epoch, height) = (
+        chain.tip().next_block_validators.epoch(),
+        chain.tip().height().next(),
+    );
     let hash = Hash(block.hash.0);
     CommitCertificate {
         epoch,
@@ -93,7 +96,7 @@ pub(crate) fn grow_by(chain: &Chain, to: u64, voters: &[u8]) {
 /// A lock of validators 1 to 3 on a block above the head.
 pub(crate) fn lock_on(chain: &Chain, block: Hash, carries: Option<Epoch>) -> SealStatementLock {
     let (epoch, height) = (
-        chain.head().validators.epoch(),
+        chain.head().next_block_validators.epoch(),
         chain.head().height().next(),
     );
     SealStatementLock {
@@ -117,13 +120,13 @@ pub(crate) fn statement(
     let head = chain.head();
     let statement = SealStatement {
         author: key(seed).public(),
-        volume: member(seed).volume_id,
+        volume_id: member(seed).volume_id,
         sealed_epoch: Epoch(MAX_HEIGHT),
         ballot: ballot(1),
         head_height: head.height(),
         head_hash: Hash(head.hash.0),
         head_certificate: head.certificate.clone(),
-        epoch_of_next_block: head.validators.epoch(),
+        epoch_of_next_block: head.next_block_validators.epoch(),
         lock,
         last_vote: None,
         highest_peer_votes: Vec::new(),
@@ -151,9 +154,9 @@ pub(crate) fn draft(
         kind: RecordKind::Recovery,
         predecessor_hash: succeeds,
         members: members.iter().map(|seed| member(*seed)).collect(),
-        base_height,
+        starts_after_height: base_height,
         expiry_height: None,
-        handover: Some(Box::new(EpochHandover {
+        lost_epoch_handover: Some(Box::new(EpochHandover {
             ballot: ballot(1),
             seal_statements: survivors
                 .iter()
@@ -172,7 +175,7 @@ pub(crate) fn two_survive(
     number: u64,
     lock: Option<SealStatementLock>,
 ) -> EpochRecord {
-    let succeeds = chain.head().validators.record_hash();
+    let succeeds = chain.head().next_block_validators.record_hash();
     draft(chain, number, succeeds, &[1, 2], &[1, 2, 5, 6], lock)
 }
 
@@ -194,11 +197,11 @@ pub(crate) fn planned_record(chain: &Chain, number: u64, members: [u8; 4]) -> Ep
     EpochRecord {
         number: Epoch(number),
         kind: RecordKind::Planned,
-        predecessor_hash: head.validators.record_hash(),
+        predecessor_hash: head.next_block_validators.record_hash(),
         members: members.map(member).to_vec(),
-        base_height: head.height(),
+        starts_after_height: head.height(),
         expiry_height: None,
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     }
 }

@@ -8,8 +8,8 @@ use super::*;
 fn renumber(bench: &mut Bench) {
     let record = signed(EpochRecord {
         kind: RecordKind::Planned,
-        members: bench.sees.validators.members().to_vec(),
-        handover: None,
+        members: bench.sees.next_block_validators.members().to_vec(),
+        lost_epoch_handover: None,
         ..record(bench, false)
     });
     assert_eq!(

@@ -24,7 +24,7 @@ impl AgentTurn<'_> {
     ) -> T {
         let now = self.now;
         let driver = &*self.driver;
-        let validators = &*self.node_view.validators;
+        let validators = &*self.node_view.next_block_validators;
 
         let context = RecordCheckContext {
             chain: self.chain,
@@ -44,12 +44,12 @@ impl AgentTurn<'_> {
             rules: &self.config.seat_change_rules,
             obeyed_authority_generation: outlook.obeyed_authority_generation,
             validators,
-            is_silent: &|key| driver.is_silent(now, key),
+            is_silent_or_equivocating: &|key| driver.is_silent(now, key),
             is_live: &|key| outlook.is_live(driver, now, validators, key),
-            admins_forbid_replacement: outlook.admins_forbid_replacement,
+            is_admin_replacement_forbidden: outlook.is_admin_replacement_forbidden,
             authority_signs_short_form: outlook.authority_signs_short_form,
             allows_motions: outlook.allows_motions,
-            wall_clock_s: outlook.wall_clock_s(now),
+            wall_clock_unix_seconds: outlook.wall_clock_s(now),
         };
 
         action(self.pending_records, &context, &seat_view)
@@ -139,7 +139,7 @@ impl AgentTurn<'_> {
         let has_own_approval = signed
             .approvals
             .iter()
-            .any(|approval| approval.key == own_key);
+            .any(|approval| approval.signer_key == own_key);
 
         if !self.should_approve(&signed.record) || has_own_approval || !self.is_authentic(signed) {
             return None;
@@ -163,13 +163,13 @@ impl AgentTurn<'_> {
         let is_this_node =
             |member: &Member| member.public_key == own_key && member.volume_id == own_volume;
 
-        let validators = &self.node_view.validators;
+        let validators = &self.node_view.next_block_validators;
         let has_seat_now = validators.members().iter().any(is_this_node);
         let has_seat_afterwards = record.members.iter().any(is_this_node);
 
         // A node whose data directory has vanished approves only its own removal. That approval
         // spares its replacement the delay which a change of the validators otherwise has.
-        if self.node_view.is_data_lost {
+        if self.node_view.has_data_dir_vanished {
             return has_seat_now && !has_seat_afterwards;
         }
 

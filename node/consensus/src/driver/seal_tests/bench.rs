@@ -24,12 +24,12 @@ pub(super) fn config(number: u8) -> ConsensusConfig {
         chain: chain(),
         key: key(number),
         volume: VolumeId([number; 16]),
-        incarnation: 1,
+        data_dir_start_count: 1,
         timing: ConsensusTiming::default(),
         leader_terms: LeaderTerms {
             genesis_height: Origin::ZERO,
             term_blocks: 1_000,
-            min_term_blocks: None,
+            min_blocks_before_handover: None,
         },
         max_block_bytes: 1_000,
         read_block_summary: summary,
@@ -57,10 +57,10 @@ pub(super) fn start(height: u64, validators: &Arc<ValidatorSet>) -> HeightStart 
     HeightStart {
         height: Height(height),
         validators: Arc::clone(validators),
-        consensus_params: None,
+        consensus_param_overrides: None,
         parent_builder: Some(key(2).public()),
         next_leader_named_by_parent: None,
-        previous_validators: None,
+        previous_epoch_validators: None,
         parent_certificate: None,
     }
 }
@@ -273,11 +273,11 @@ impl Bench {
 
 pub(super) fn ballot() -> Ballot {
     Ballot {
-        registry_start: RegistryStart {
+        opening_registry_run: RegistryStart {
             start_number: 1,
             id: StartId([7; 16]),
         },
-        attempt: 2,
+        attempt_number: 2,
     }
 }
 

@@ -34,7 +34,7 @@ impl Invariant for OneSet {
     fn begins(&mut self, node: usize, start: &HeightStart) -> Result<(), String> {
         let (epoch, record) = (start.validators.epoch(), start.validators.record_hash());
         let before = start
-            .previous_validators
+            .previous_epoch_validators
             .as_ref()
             .map(|set| set.record_hash());
         let mine = (node, epoch, record, before);

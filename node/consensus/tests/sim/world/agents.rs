@@ -90,15 +90,15 @@ impl World {
                 .set
                 .charter()
                 .map_or(0, |charter| charter.generation()),
-            validator_sets: Arc::clone(&chain.sets),
-            admins_forbid_replacement: false,
+            recent_validator_sets: Arc::clone(&chain.sets),
+            is_admin_replacement_forbidden: false,
             head: SealStatementHead {
                 height: chain.height(),
                 hash: chain.head(),
                 certificate: last.and_then(|stored| stored.proof.certificate().cloned()),
                 epoch_of_next_block: chain.set.epoch(),
             },
-            validators: Arc::clone(&chain.set),
+            next_block_validators: Arc::clone(&chain.set),
             newest_recovery_record: chain.newest.clone(),
             staged_draft: staged.map(|staged| StagedRecoveryDraft {
                 ballot: staged.ballot,
@@ -106,13 +106,13 @@ impl World {
             }),
             staged_adopted_block: staged.and_then(|staged| staged.block.clone()),
             volume_unfit_reason: None,
-            is_data_lost: self.machine.vanished.contains_key(&node),
+            has_data_dir_vanished: self.machine.vanished.contains_key(&node),
             forks: chain.forks,
             params: chain.params,
             connected_peers: self.peers(node),
             time_since_close_by_peer: closed.collect(),
             head_timestamp: chain.timestamp(),
-            wall_clock_s: self.nodes[node].wall_clock,
+            wall_clock_unix_seconds: self.nodes[node].wall_clock,
             uptime: since(running.since),
             time_since_last_decision: running.decided.map(since),
         })
@@ -125,10 +125,10 @@ impl World {
             let driver = other.running.as_ref()?.validator.driver();
             Some(ConnectedPeer {
                 key: other.key.public(),
-                height: other.disk.chain.height(),
+                head_height: other.disk.chain.height(),
                 epoch: other.disk.chain.set.epoch(),
-                sealed_epoch: driver.sealed_epoch(),
-                is_unfit: other.is_unfit(),
+                highest_sealed_epoch: driver.sealed_epoch(),
+                is_unfit_to_vote: other.is_unfit(),
             })
         });
         seen.collect()
@@ -404,8 +404,8 @@ impl World {
         let record = &signed.record;
         let disk = &self.nodes[node].disk;
         let staged = disk.staged.as_ref().and_then(|staged| {
-            let same = staged.draft.handover.as_ref()?.base_block_hash
-                == record.handover.as_ref()?.base_block_hash;
+            let same = staged.draft.lost_epoch_handover.as_ref()?.base_block_hash
+                == record.lost_epoch_handover.as_ref()?.base_block_hash;
             staged.block.as_ref().filter(|_| same)
         });
         let block = given.or(staged).map(|block| &block[..]);
@@ -486,7 +486,8 @@ impl World {
         let staged = disk.staged.iter().map(|staged| &staged.draft);
         let newest = disk.chain.newest.iter().map(|signed| &signed.record);
         let records = staged.chain(newest);
-        let seals = highest_seals_in(records.filter_map(|record| record.handover.as_deref()));
+        let seals =
+            highest_seals_in(records.filter_map(|record| record.lost_epoch_handover.as_deref()));
         seals.get(author).copied()
     }
 
@@ -495,7 +496,7 @@ impl World {
     fn confuse(&mut self, good: &SignedRecord) {
         let wrong: [fn(&mut EpochRecord); 4] = [
             |record| record.kind = RecordKind::Planned,
-            |record| record.expiry_height = Some(record.base_height.next()),
+            |record| record.expiry_height = Some(record.starts_after_height.next()),
             |record| {
                 let stranger = key(STRANGER).public();
                 if let Some(last) = record.members.last_mut() {

@@ -106,7 +106,7 @@ impl World {
         let peers = self.peers(node);
         let held = self.nodes.iter().filter_map(|other| {
             let peer = peers.iter().find(|peer| peer.key == other.key.public())?;
-            Some((peer.key, other.disk.chain.oldest..=peer.height))
+            Some((peer.key, other.disk.chain.oldest..=peer.head_height))
         });
         let is_full_copy = self.nodes[node].disk.is_full_copy;
         let Some(permitted) =
@@ -118,7 +118,10 @@ impl World {
         let (now, pruning) = (self.clock(node), &mut self.nodes[node]);
         let (own, chain) = (pruning.key.public(), &mut pruning.disk.chain);
         let sets = [Some(&*chain.set), chain.previous.as_deref()];
-        let reports = peers.iter().map(|peer| (peer.key, peer.height)).collect();
+        let reports = peers
+            .iter()
+            .map(|peer| (peer.key, peer.head_height))
+            .collect();
         let needed = pruning.running.as_mut().and_then(|running| {
             running.heads.forget_replaced(&sets);
             running

@@ -148,13 +148,13 @@ impl World {
         let instance = TokenId::Instance(NodeId::numbered(number as u64));
         let token = (!self.setup.is_hand_started).then_some(instance);
         let request = RegisterRequest {
-            node_id: Some(NodeId::numbered(number as u64)),
+            requested_node_id: Some(NodeId::numbered(number as u64)),
             wants_first_genesis_seat: false,
             role: self.role(node),
             volume_id: self.nodes[node].disk.volume,
-            incarnation: boot,
-            process_id: ProcessId(process),
-            epoch: Some(self.nodes[node].disk.chain.set.epoch()),
+            node_start_count: boot,
+            random_run_id: ProcessId(process),
+            next_block_epoch: Some(self.nodes[node].disk.chain.set.epoch()),
             genesis_hash: None,
             p2p_addresses: vec![format!("/dns4/node{number}/tcp/50051")],
             http_url: format!("http://node{number}:8080"),
@@ -296,7 +296,7 @@ impl World {
         let votes = votes.filter(|last| last.validator != own);
         let report = |last: &LastReceivedVote| VoteReport {
             validator: last.validator,
-            last_vote_height: last.height,
+            last_vote_height: last.highest_voted_height,
             last_vote_age_ms: ms(last.last_seen_at),
             votes_missing_for_ms: last.behind_others_since.map(ms),
         };
@@ -326,16 +326,16 @@ impl World {
             return Ok(());
         }
         process.visited = Some(now);
-        let token = process.core.state().tokens.join_token().cloned();
+        let token = process.core.state().admission_tokens.join_token().cloned();
         let node_id: NodeId = "stranger".parse().unwrap();
         let request = RegisterRequest {
-            node_id: Some(node_id.clone()),
+            requested_node_id: Some(node_id.clone()),
             wants_first_genesis_seat: false,
             role: Role::Validator,
             volume_id: VolumeId([0xee; 16]),
-            incarnation: 1,
-            process_id: ProcessId([0xee; 16]),
-            epoch: None,
+            node_start_count: 1,
+            random_run_id: ProcessId([0xee; 16]),
+            next_block_epoch: None,
             genesis_hash: None,
             p2p_addresses: vec!["/dns4/stranger/tcp/50051".to_owned()],
             http_url: "http://stranger:8080".to_owned(),
@@ -355,15 +355,15 @@ impl World {
         let counter = self.counter();
         let beat = Heartbeat {
             node_id,
-            incarnation: 1,
+            node_start_count: 1,
             sequence_number: counter,
             height: height.unwrap_or_default(),
-            oldest_block: self.origin.first_block(),
+            oldest_held_block: self.origin.first_block(),
             epoch: epoch.unwrap_or_default(),
             epoch_record_hash: None,
-            leader: None,
+            head_block_builder: None,
             tx_pool_size: 0,
-            tx_pool_queued: 0,
+            nonce_gapped_tx_count: 0,
             base_fee: None,
             head_certificate: None,
             head_timestamp: None,
@@ -382,13 +382,13 @@ impl World {
             block_retention: None,
             peer_count: 0,
             reachable_peers: Vec::new(),
-            syncing: false,
+            is_syncing: false,
             catch_up_progress: None,
-            resources: None,
+            resource_usage: None,
             last_commit_age_ms: None,
             commit_stats: None,
-            voting: false,
-            unfit_reason: None,
+            is_voting: false,
+            unfit_to_vote_reason: None,
             sealed_epoch: None,
             received_votes: Vec::new(),
             block_proposal_faults: Vec::new(),
@@ -426,15 +426,15 @@ impl World {
         let floor = self.floor_of(node);
         Some(Heartbeat {
             node_id: NodeId::numbered(node as u64 + 1),
-            incarnation: of_node.boot,
+            node_start_count: of_node.boot,
             sequence_number: 0,
             height: Height(0),
-            oldest_block: of_node.disk.chain.oldest,
+            oldest_held_block: of_node.disk.chain.oldest,
             epoch: set.epoch(),
             epoch_record_hash: Some(set.record_hash()),
-            leader: None,
+            head_block_builder: None,
             tx_pool_size: 0,
-            tx_pool_queued: 0,
+            nonce_gapped_tx_count: 0,
             base_fee: None,
             head_certificate: None,
             head_timestamp: self
@@ -456,17 +456,17 @@ impl World {
             block_retention: self.history_report(node).filter(|_| floor.is_none()),
             peer_count: 0,
             reachable_peers: with_stranger(others.map(|other| other.key.public()).collect()),
-            syncing: running.syncing,
+            is_syncing: running.syncing,
             catch_up_progress: None,
-            resources: if self.setup.is_hand_started {
+            resource_usage: if self.setup.is_hand_started {
                 Some(self.disk_usage(node))
             } else {
                 self.resources(node)
             },
             last_commit_age_ms: None,
             commit_stats: None,
-            voting: is_member && sealed < Some(set.epoch()) && !of_node.is_unfit(),
-            unfit_reason: unfit.map(|why| Notice::new(why.code(), why)),
+            is_voting: is_member && sealed < Some(set.epoch()) && !of_node.is_unfit(),
+            unfit_to_vote_reason: unfit.map(|why| Notice::new(why.code(), why)),
             sealed_epoch: sealed,
             received_votes: Vec::new(),
             block_proposal_faults: Vec::new(),

@@ -192,9 +192,9 @@ impl World {
             kind: RecordKind::Planned,
             predecessor_hash: succeeds,
             members: members.into_iter().map(member).collect(),
-            base_height: height,
+            starts_after_height: height,
             expiry_height: expiry,
-            handover: None,
+            lost_epoch_handover: None,
             ownership: None,
         };
         self.log(format_args!("the registry signs epoch {number}"));

@@ -73,7 +73,7 @@ impl World {
         let trusted = if is_granted { TRUSTED } else { Duration::ZERO };
         let named = self.machine.named;
         let names = self.input(which, false, |core, at| {
-            core.lease().hold(at, at.now + trusted, named)
+            core.lease().hold(at, at.monotonic_now + trusted, named)
         })?;
         if let (Some(Ok(names)), Some(process)) = (names, self.process(which)) {
             process.names = names;

@@ -174,7 +174,7 @@ impl World {
             if core
                 .history()
                 .offer(now, offer, true)
-                .is_some_and(|work| !work.missing_blocks.is_empty())
+                .is_some_and(|work| !work.blocks_no_node_holds.is_empty())
             {
                 readers.insert(node);
             }
@@ -197,7 +197,10 @@ impl World {
     /// Lets a running node drop the blocks below a height, as far as no validator needs them.
     pub(super) fn prune_below(&mut self, node: usize, below: Height) {
         let (now, peers) = (self.clock(node), self.peers(node));
-        let reports = peers.iter().map(|peer| (peer.key, peer.height)).collect();
+        let reports = peers
+            .iter()
+            .map(|peer| (peer.key, peer.head_height))
+            .collect();
         let pruned = &mut self.nodes[node];
         let (own, chain) = (pruned.key.public(), &mut pruned.disk.chain);
         let sets = [Some(&*chain.set), chain.previous.as_deref()];
@@ -214,7 +217,7 @@ impl World {
             let mut nodes = self.nodes.iter();
             nodes.any(|node| node.key.public() == *key && !node.disk.chain.holds_all())
         };
-        let handover = record.handover.as_deref();
+        let handover = record.lost_epoch_handover.as_deref();
         let statements = handover
             .iter()
             .flat_map(|handover| &handover.seal_statements);

@@ -17,10 +17,10 @@ impl World {
         };
 
         let request = UpgradeRequest {
-            release: release.to_owned(),
+            target_program_or_image: release.to_owned(),
             max_unavailable: 1,
             allow_chain_halt: false,
-            node_timeout_s: 20,
+            node_must_vote_within_s: 20,
         };
         let begun = self.input(which, false, |core, at| {
             core.admin().upgrade(at, &request, release.to_owned())
@@ -49,7 +49,7 @@ impl World {
             .cluster()
             .upgrades
             .last()
-            .and_then(|u| u.turn.as_ref());
+            .and_then(|u| u.node_being_upgraded.as_ref());
         let Some(chain) = state
             .membership
             .chain()
@@ -65,7 +65,7 @@ impl World {
                 .validator_conduct
                 .silences()
                 .contains_key(&node.record.public_key);
-            beat.is_some_and(|(_, beat)| beat.voting) && !is_missed
+            beat.is_some_and(|(_, beat)| beat.is_voting) && !is_missed
         });
         let newest = self
             .nodes
@@ -101,8 +101,8 @@ impl World {
         };
         let turn = process
             .and_then(|process| process.core.cluster().upgrades.last())
-            .and_then(|u| u.turn.as_ref());
-        match turn.filter(|_| record.members.len() > chain.validators.len()) {
+            .and_then(|u| u.node_being_upgraded.as_ref());
+        match turn.filter(|_| record.members.len() > chain.validators_in_force.len()) {
             Some(node) => {
                 let what = format!("epoch {} grows during the turn of {node}", record.number);
                 self.broken("calm", what)

@@ -424,7 +424,7 @@ impl World {
         let stored = &self.stores[0].stored;
         let pending = stored
             .epoch_state
-            .pending
+            .pending_epoch
             .and_then(|epoch| stored.epoch_records.get(&epoch));
         let pending = pending
             .map(|signed| ValidatorSet::new(&ledger::chain_ref(), &signed.record, set.rule()));
@@ -615,7 +615,12 @@ impl World {
         for node in 0..self.nodes.len() {
             // An instance that exited right after a person had started it still counts as stopped.
             let managed = self.registries[0].as_ref().and_then(|process| {
-                let managed = process.core.state().fleet.managed().get(&label(node))?;
+                let managed = process
+                    .core
+                    .state()
+                    .managed_nodes
+                    .managed()
+                    .get(&label(node))?;
                 managed.record.deliberate_stop
             });
             if let Some(hosted) = self.machine.hosted.get_mut(&node) {
@@ -641,12 +646,17 @@ impl World {
             return false;
         };
         // Where every validator is needed, an upgrade waits for the operator.
-        let set = &chain.validators;
+        let set = &chain.validators_in_force;
         let goes_on = |upgrade: &Upgrade| upgrade.phase.is_active() && set.len() > set.quorum();
         if process.core.cluster().upgrades.last().is_some_and(goes_on) {
             return false;
         }
-        let members: Vec<usize> = chain.validators.members().iter().map(number_of).collect();
+        let members: Vec<usize> = chain
+            .validators_in_force
+            .members()
+            .iter()
+            .map(number_of)
+            .collect();
         let votes =
             |node: &usize| self.nodes[*node].running.is_some() && !self.nodes[*node].is_unfit();
         !self.machine.awaits_take_over

@@ -42,9 +42,9 @@ impl World {
             kind: RecordKind::Fork(ForkChange::Activate(ForkActivation { fork, height })),
             predecessor_hash: chain.set.record_hash(),
             members: chain.set.members().to_vec(),
-            base_height: chain.height(),
+            starts_after_height: chain.height(),
             expiry_height: Some(height),
-            handover: None,
+            lost_epoch_handover: None,
             ownership: None,
         };
         self.log(format_args!("the registry activates {fork} at {height}"));

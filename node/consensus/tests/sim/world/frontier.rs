@@ -187,11 +187,11 @@ impl World {
         else {
             return Ok(());
         };
-        let (frontier, epoch) = (archive.frontier(), stored.validators.epoch());
+        let (frontier, epoch) = (archive.frontier(), stored.validators_in_force.epoch());
 
         let end = BackupArchiveEnd {
-            timeline: stored.timeline(),
-            certificate: archive
+            certificate_timeline_start_epoch: stored.timeline(),
+            certificate_nearest_registry_epoch: archive
                 .held()
                 .filter_map(|block| block.proof.certificate())
                 .rfind(|one| one.epoch <= epoch)

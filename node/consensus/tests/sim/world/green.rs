@@ -63,10 +63,10 @@ impl World {
             .iter()
             .filter_map(|member| self.nodes.get(number_of(member)));
         let voting = seated.filter(votes).count();
-        if voting < status.target_nodes {
+        if voting < status.target_validators {
             return Some(format!(
                 "{voting} of {} validators vote",
-                status.target_nodes
+                status.target_validators
             ));
         }
         let mut running = self.nodes.iter().filter(|node| node.running.is_some());

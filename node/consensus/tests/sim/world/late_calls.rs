@@ -97,7 +97,7 @@ impl World {
             stored
                 .removed_nodes_kept_data
                 .get(node)
-                .and_then(|data| data.ordered)
+                .and_then(|data| data.ordered_step)
         };
         let is_stored = match call {
             RuntimeCommand::Spawn(_) | RuntimeCommand::Stop(_) => true,
@@ -125,17 +125,17 @@ impl World {
         let stored = &self.stores[store].stored;
         match write {
             StoreWrite::RetainedData(data)
-                if data.ordered
+                if data.ordered_step
                     > stored
                         .removed_nodes_kept_data
                         .get(&data.node)
-                        .and_then(|old| old.ordered) =>
+                        .and_then(|old| old.ordered_step) =>
             {
                 // Data without a key is no survivor, and may make room for the nodes of a recovery.
-                if !(self.is_crowded() && (data.key_destroyed || !data.voted)) {
+                if !(self.is_crowded() && (data.is_key_destroyed || !data.was_validator)) {
                     self.check_closed(which, &data.node)?;
                 }
-                match data.ordered {
+                match data.ordered_step {
                     Some(KeptStep::Erase) => self.check_copies(&data.node),
                     _ => Ok(()),
                 }

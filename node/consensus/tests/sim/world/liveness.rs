@@ -272,7 +272,11 @@ impl World {
             .process(which)
             .and_then(|process| process.core.cluster().upgrades.last().cloned());
         let failed = upgrade
-            .and_then(|upgrade| upgrade.fault.and(upgrade.turn))
+            .and_then(|upgrade| {
+                upgrade
+                    .failed_node_and_setback
+                    .and(upgrade.node_being_upgraded)
+            })
             .filter(|node| self.lasting.is_hung(number(node)));
         match failed.zip(
             plan.status_notices()

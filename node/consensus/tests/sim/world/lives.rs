@@ -49,7 +49,7 @@ impl World {
         let certified = self.nodes[node]
             .running
             .as_ref()
-            .map_or(&[][..], |running| &running.proofs.certificates);
+            .map_or(&[][..], |running| &running.proofs.highest_certificates);
         let StartupDecision {
             action: step,
             log_losses: amnesia,

@@ -38,7 +38,7 @@ impl World {
         let status = self.input(which, false, |core, at| {
             core.monitoring().status(at, Vec::new(), Vec::new())
         })?;
-        let shown = status.and_then(|status| status.maintenance);
+        let shown = status.and_then(|status| status.zone_maintenance);
         if shown.is_none_or(|shown| shown.phase != MaintenancePhase::Ready) {
             return Ok(());
         }

@@ -58,7 +58,7 @@ fn is_green(status: &StatusResponse, owner: usize) -> bool {
     let has_standby = own_nodes().any(|node| node.is_healthy && node.role == Role::Standby);
     let mut owners = status.owners.iter();
     let counts_spare = owners.any(|shown| shown.name == owner && shown.spare_count > 0);
-    own_nodes().any(|node| node.voting) && (has_standby || counts_spare)
+    own_nodes().any(|node| node.is_voting) && (has_standby || counts_spare)
 }
 
 impl World {

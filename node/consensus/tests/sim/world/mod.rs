@@ -669,9 +669,9 @@ impl World {
                     let peer = &self.nodes[to];
                     let testimony = AmnesiaCheckAnswer {
                         from: peer.key.public(),
-                        highest_vote: vote,
+                        highest_vote_of_asker: vote,
                         head_height: peer.disk.chain.height(),
-                        is_unfit: peer.is_unfit(),
+                        may_have_lost_votes: peer.is_unfit(),
                     };
                     let seal = self.seal_held(to, &asker);
                     self.send_own(to, from, |_, to| Event::VotesAnswered {

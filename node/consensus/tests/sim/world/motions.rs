@@ -203,7 +203,7 @@ impl World {
             Box::new(GovernanceProposalReport {
                 record_hash: signed.record.approval_hash(&chain_ref()),
                 approvals: signed.approvals.clone(),
-                waits_for: None,
+                reason_not_voting_yet: None,
             })
         })
     }

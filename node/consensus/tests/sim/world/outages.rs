@@ -82,7 +82,7 @@ impl World {
 
     /// Whether enough of the backup's validators are left to prove the later epochs. An older one needs `adopt --records`.
     fn can_learn(&self) -> bool {
-        let since = self.stores[1].stored.epoch_state.in_force;
+        let since = self.stores[1].stored.epoch_state.epoch_in_force;
         let mut sets = self
             .nodes
             .iter()

@@ -137,7 +137,7 @@ impl World {
         for store in &mut self.stores {
             store.stored.genesis.as_mut().unwrap().genesis_epoch_record =
                 record.clone().sign(&chain_ref(), &authority());
-            store.stored.endorsements.endorsed = endorsements.clone().collect();
+            store.stored.endorsements.endorsement_by_node_key = endorsements.clone().collect();
         }
     }
 

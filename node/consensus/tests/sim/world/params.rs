@@ -44,9 +44,9 @@ impl World {
             kind: RecordKind::Params(ParamsChange::Set(request)),
             predecessor_hash: chain.set.record_hash(),
             members: chain.set.members().to_vec(),
-            base_height: chain.height(),
+            starts_after_height: chain.height(),
             expiry_height: None,
-            handover: None,
+            lost_epoch_handover: None,
             ownership: None,
         })
     }
@@ -76,8 +76,8 @@ impl World {
     /// rules, or their removal.
     fn values_needing_approval(&self) -> ParamsUpdate {
         let rules = |address| ParamsUpdate {
-            account_rules: Some(address),
-            oldest_release: Some(OldestRelease::V0_7),
+            account_rules_contract: Some(address),
+            oldest_allowed_release: Some(OldestRelease::V0_7),
             ..ParamsUpdate::default()
         };
         match self.setup.seed % 3 {
@@ -151,7 +151,8 @@ impl World {
         }
         let holders = signed.approvals.len();
         let values = &request.new_values;
-        let needs_approval = values.block_reward.is_some() || values.account_rules.is_some();
+        let needs_approval =
+            values.block_reward.is_some() || values.account_rules_contract.is_some();
         match needs_approval && holders < 2 {
             true => self.broken(
                 "approval",

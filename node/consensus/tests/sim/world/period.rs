@@ -45,7 +45,7 @@ fn with_period(mut setup: Setup, period: Micros) -> Setup {
     let timing = &mut setup.plan.pacing.timing;
     timing.min_block_interval_ms = period / 1_000;
     timing.empty_block_interval_ms = timing.empty_block_interval_ms.max(period / 1_000);
-    timing.seal_veto_ms = timing.seal_veto_ms.max(3 * period / 1_000);
+    timing.seal_veto_period_ms = timing.seal_veto_period_ms.max(3 * period / 1_000);
     setup.plan.period.length = Some(Duration::from_micros(period));
     setup
 }
@@ -122,7 +122,7 @@ impl World {
             gas_limit_if_fee_is_fixed: None,
         };
         HeightStart {
-            consensus_params: self.setup.plan.period.length.map(params_with),
+            consensus_param_overrides: self.setup.plan.period.length.map(params_with),
             ..self.nodes[node].disk.chain.start()
         }
     }

@@ -65,6 +65,6 @@ impl World {
         let hosted = |node: &&usize| self.machine.hosted.contains_key(*node);
         let observers = self.machine.observers.iter().filter(hosted);
         let run = observers.filter(|node| self.nodes[**node].running.is_some());
-        run.count() == cluster.scaling.wanted(&state.rules.observers)
+        run.count() == cluster.observer_scaling.wanted(&state.rules.observers)
     }
 }

@@ -58,15 +58,15 @@ impl World {
         };
         let trust = self.setup.loss.as_ref().map(|loss| loss.trust);
         let mut settings = settings(self.setup.n, trust.unwrap_or_default(), self.setup.fleet);
-        settings.appointment = self.appointment(slot);
-        if settings.appointment.is_some() && self.setup.charter.is_some() {
-            settings.authority = appointee().into();
+        settings.authority_appointment = self.appointment(slot);
+        if settings.authority_appointment.is_some() && self.setup.charter.is_some() {
+            settings.authority_signer = appointee().into();
         }
         settings.rules.uses_leadership_lease = self.setup.plan.leased;
         settings.rules.backups.is_continuous = self.now < self.witnessed.archiver_starts_at;
         let stored = self.stores[store].stored.clone();
         let at = ClockReadings {
-            now: Duration::ZERO,
+            monotonic_now: Duration::ZERO,
             wall_ms: self.now / 1_000,
         };
         let opened = RegistryCore::open(stored, settings, StartId(self.rng.random()), at);
@@ -114,7 +114,7 @@ impl World {
             return Ok(None);
         };
         let at = ClockReadings {
-            now: Duration::from_micros(now - process.started),
+            monotonic_now: Duration::from_micros(now - process.started),
             wall_ms: now / 1_000,
         };
         let outcome = input(&mut process.core, at);
@@ -260,7 +260,7 @@ impl World {
                 self.check_replaced(&signed.record)
             }
             StoreWrite::LearnedRecord { signed, epoch }
-                if signed.record.number > epoch.in_force =>
+                if signed.record.number > epoch.epoch_in_force =>
             {
                 self.count("locked record learned");
                 Ok(())
@@ -406,7 +406,7 @@ impl World {
         let Some(chain) = process.core.state().membership.chain() else {
             return Ok(());
         };
-        let set = &chain.validators;
+        let set = &chain.validators_in_force;
         let met = start.and_then(|start| self.met.get(start));
         let members = set.members().iter().map(number_of);
         let met = members.filter(|node| met.is_some_and(|met| met.contains(node)));
@@ -430,7 +430,7 @@ impl World {
         self.check_strangers(record)?;
         self.invariants.signed(record)?;
         let forced = record.kind == RecordKind::Forced;
-        let handover = record.handover.as_deref();
+        let handover = record.lost_epoch_handover.as_deref();
         if handover.is_some_and(|handover| handover.finalizes_locked_base_block) {
             self.count("adopted block in a record");
         }
@@ -466,7 +466,7 @@ impl World {
             let statements = statements.map(|signed| &signed.statement);
             let of_set = statements.filter(|s| {
                 let member = set.member(&s.author);
-                member.is_some_and(|member| member.volume_id == s.volume)
+                member.is_some_and(|member| member.volume_id == s.volume_id)
             });
             of_set.filter(|s| s.sealed_epoch >= set.epoch()).count()
         };
@@ -508,7 +508,7 @@ impl World {
         let Some(chain) = process.core.state().membership.chain() else {
             return Ok(());
         };
-        let mut members = chain.validators.members().to_vec();
+        let mut members = chain.validators_in_force.members().to_vec();
         let outside = (0..self.nodes.len()).map(ledger::member);
         let outside: Vec<Member> = outside
             .filter(|member| !members.iter().any(|m| m.public_key == member.public_key))
@@ -554,10 +554,10 @@ impl World {
             life: process.life,
         };
         let request = RecoverRequest {
-            epoch_in_force: chain.validators.epoch(),
+            epoch_in_force: chain.validators_in_force.epoch(),
             accept_data_loss: !take_over,
-            take_over,
-            approvals: Vec::new(),
+            take_over_from_other_registry: take_over,
+            data_loss_approvals: Vec::new(),
         };
         let granted = self.input(which, false, |core, at| {
             core.admin().grant_recovery(at, &request, fresh)

@@ -152,9 +152,9 @@ impl World {
         let (keys, now_ms) = (self.replicas.keys, self.now / 1_000);
         let found = StorePosition {
             etcd_cluster_id: 1,
-            created_ms: keys.created_ms,
+            store_created_unix_ms: keys.created_ms,
             last_write_revision: keys.last_write,
-            has_chain: true,
+            has_genesis: true,
         };
         let witness = &mut self.replicas.all[replica].witness;
         let Err(why) = witness.observe(found, now_ms..now_ms) else {

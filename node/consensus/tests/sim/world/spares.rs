@@ -56,7 +56,9 @@ impl World {
         let zone = |node: usize| self.machine.zones.get(&node);
         let process = self.registries[which.slot].as_ref();
         let chain = process.and_then(|process| process.core.state().membership.chain());
-        let members = chain.iter().flat_map(|chain| chain.validators.members());
+        let members = chain
+            .iter()
+            .flat_map(|chain| chain.validators_in_force.members());
         members
             .filter(|member| zone(number_of(member)) == zone(number(label)))
             .count()

@@ -36,8 +36,8 @@ impl Splitter {
 impl World {
     fn split_ballot(&self) -> Ballot {
         Ballot {
-            registry_start: self.nodes[0].disk.promises.accepted_registry_start.unwrap(),
-            attempt: 1,
+            opening_registry_run: self.nodes[0].disk.promises.accepted_registry_run.unwrap(),
+            attempt_number: 1,
         }
     }
 
@@ -84,9 +84,9 @@ impl World {
             (finding.base(), finding.lock_on_adopted_block.is_some());
         let draft = EpochRecord {
             kind: RecordKind::Recovery,
-            base_height,
+            starts_after_height: base_height,
             expiry_height: None,
-            handover: Some(Box::new(EpochHandover {
+            lost_epoch_handover: Some(Box::new(EpochHandover {
                 ballot,
                 seal_statements: statements,
                 base_block_hash: base,

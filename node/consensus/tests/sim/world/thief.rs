@@ -115,7 +115,7 @@ impl World {
                 .then_some(order);
         }
         if let Directive::EpochRecord { record } = &mut order {
-            record.appointment = None;
+            record.authority_appointment = None;
         }
         self.alter_draft(&mut order);
         let generation = self
@@ -210,7 +210,7 @@ impl World {
                 _ => None,
             });
         FrontierProofs {
-            certificates: (0..=chain.set.epoch().0 + 1)
+            highest_certificates: (0..=chain.set.epoch().0 + 1)
                 .map(Epoch)
                 .map(certificate)
                 .collect(),
@@ -251,7 +251,7 @@ impl World {
 
     fn usurpation(&self, node: usize) -> Vec<Directive> {
         let disk = &self.nodes[node].disk;
-        let mut starts: Vec<_> = disk.promises.accepted_registry_start.into_iter().collect();
+        let mut starts: Vec<_> = disk.promises.accepted_registry_run.into_iter().collect();
         let mut orders = Vec::new();
         for step in 1..=3 {
             let start = own_start(step * MAX_COUNTER_STEP);
@@ -263,8 +263,8 @@ impl World {
             orders.extend(
                 [MAX_EPOCH_STEP - 1, MAX_EPOCH_STEP].map(|ahead| Directive::Seal {
                     ballot: Ballot {
-                        registry_start: start,
-                        attempt: MAX_COUNTER_STEP,
+                        opening_registry_run: start,
+                        attempt_number: MAX_COUNTER_STEP,
                     },
                     epoch: Epoch(disk.chain.set.epoch().0 + ahead),
                     is_data_loss_accepted: false,
@@ -282,9 +282,9 @@ impl World {
             kind: RecordKind::Planned,
             predecessor_hash: chain.set.record_hash(),
             members,
-            base_height: chain.height(),
+            starts_after_height: chain.height(),
             expiry_height: Some(Height(chain.height().0 + 1_000)),
-            handover: None,
+            lost_epoch_handover: None,
             ownership: None,
         }
     }
@@ -456,8 +456,8 @@ impl World {
         };
         let seal = |attempt| Directive::Seal {
             ballot: Ballot {
-                registry_start: start,
-                attempt,
+                opening_registry_run: start,
+                attempt_number: attempt,
             },
             epoch,
             is_data_loss_accepted: false,
@@ -468,12 +468,12 @@ impl World {
             kind,
             predecessor_hash: chain.set.record_hash(),
             members: (DEAD..DEAD + chain.set.len()).map(member).collect(),
-            base_height,
+            starts_after_height: base_height,
             expiry_height: None,
-            handover: Some(Box::new(EpochHandover {
+            lost_epoch_handover: Some(Box::new(EpochHandover {
                 ballot: Ballot {
-                    registry_start: start,
-                    attempt: 1,
+                    opening_registry_run: start,
+                    attempt_number: 1,
                 },
                 seal_statements: Vec::new(),
                 base_block_hash: base,
@@ -496,8 +496,8 @@ impl World {
         });
         let stage = Directive::Stage {
             ballot: Ballot {
-                registry_start: start,
-                attempt: HIGH_ATTEMPT,
+                opening_registry_run: start,
+                attempt_number: HIGH_ATTEMPT,
             },
             draft: Box::new(record(RecordKind::Recovery, head)),
             adopted_block_holders: Vec::new(),

@@ -38,7 +38,7 @@ impl Turns {
         LeaderTerms {
             genesis_height: origin,
             term_blocks: self.term,
-            min_term_blocks: self.min_term,
+            min_blocks_before_handover: self.min_term,
         }
     }
 }

@@ -121,8 +121,8 @@ impl World {
             };
             let seal = Directive::Seal {
                 ballot: Ballot {
-                    registry_start: start,
-                    attempt: 1,
+                    opening_registry_run: start,
+                    attempt_number: 1,
                 },
                 epoch: self.nodes[node].disk.chain.set.epoch(),
                 is_data_loss_accepted: false,

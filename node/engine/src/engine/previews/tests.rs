@@ -35,7 +35,7 @@ fn a_block_of_transfers_is_sent_whole_before_its_proposal_and_only_if_it_changes
     assert_eq!(messages, [[&[TAG_WHOLE][..], &draft.encode()].concat()]);
     let part = decode(&messages[0]).unwrap();
     assert_eq!((part.height, part.index), (Height(5), 0));
-    assert!(part.is_last && part.block == draft.encode());
+    assert!(part.is_last && part.part_encoded_as_block == draft.encode());
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn a_slow_block_is_streamed_in_chunks_that_hold_all_its_transactions_and_that_ol
             let part = decode(message).unwrap();
             assert_eq!(part.index, index);
             assert_eq!(part.is_last, index + 1 == messages.len());
-            transactions.extend(part.transactions);
+            transactions.extend(part.encoded_transactions);
         }
         assert_eq!(Some(&transactions[..]), transactions_of(&draft.encode()));
     }

@@ -104,7 +104,7 @@ impl EngineRunner {
     ) -> Result<(), EngineError> {
         let RegistryIntroduction {
             registry_start_history: starts,
-            take_over,
+            should_take_over: take_over,
             reply,
         } = introduction;
 
@@ -197,10 +197,10 @@ impl EngineRunner {
                 let status = peer.status.as_ref()?;
                 Some(ConnectedPeer {
                     key: peer.key,
-                    height: status.height,
+                    head_height: status.height,
                     epoch: status.epoch,
-                    sealed_epoch: status.sealed_epoch,
-                    is_unfit: status.is_unfit,
+                    highest_sealed_epoch: status.sealed_epoch,
+                    is_unfit_to_vote: status.is_unfit_to_vote,
                 })
             });
         let closed_connections = peers
@@ -210,15 +210,15 @@ impl EngineRunner {
         LocalView {
             stored_promises: self.promises_to_registry.get(),
             last_obeyed_authority: mandate,
-            chain_authority_generation: head.authority_generation,
+            chain_authority_generation: head.highest_authority_generation,
             head: SealStatementHead {
                 height: head.height(),
                 hash: Hash(head.hash.0),
                 certificate: head.certificate.clone(),
-                epoch_of_next_block: head.validators.epoch(),
+                epoch_of_next_block: head.next_block_validators.epoch(),
             },
-            validators: Arc::clone(&head.validators),
-            validator_sets: self.chain.validator_sets(),
+            next_block_validators: Arc::clone(&head.next_block_validators),
+            recent_validator_sets: self.chain.validator_sets(),
             newest_recovery_record: self.chain.recovery().newest_record(),
             staged_draft: staged.as_ref().map(|staged| StagedRecoveryDraft {
                 ballot: staged.ballot,
@@ -227,16 +227,16 @@ impl EngineRunner {
             staged_adopted_block: staged
                 .and_then(|staged| Some(staged.adopted_block.clone()?.into())),
             volume_unfit_reason: self.volume_unfit_reason.clone(),
-            is_data_lost: self.data_dir.has_vanished(),
+            has_data_dir_vanished: self.data_dir.has_vanished(),
             // On a read error, use the defaults. If the store is failing, other code ends the
             // process.
             forks: self.chain.forks().unwrap_or_default(),
             params: self.chain.params().unwrap_or_default(),
-            admins_forbid_replacement: self.chain.has_fixed_administrators(),
+            is_admin_replacement_forbidden: self.chain.has_fixed_administrators(),
             connected_peers: connected_peers.collect(),
             time_since_close_by_peer: closed_connections.collect(),
             head_timestamp: head.header.timestamp,
-            wall_clock_s: unix_now_s(),
+            wall_clock_unix_seconds: unix_now_s(),
             uptime: elapsed_since(self.started_at),
             time_since_last_decision: last_decided_at.map(|at| at.elapsed()),
         }
@@ -356,16 +356,16 @@ impl EngineRunner {
 
         let draft_handover = staged
             .iter()
-            .filter_map(|staged| staged.draft.handover.as_deref());
+            .filter_map(|staged| staged.draft.lost_epoch_handover.as_deref());
         let record_handover = newest_record
             .iter()
-            .filter_map(|signed| signed.record.handover.as_deref());
+            .filter_map(|signed| signed.record.lost_epoch_handover.as_deref());
         let highest_seals = highest_seals_in(draft_handover.chain(record_handover));
 
         let encoded_seals = highest_seals.into_iter().map(|(author, note)| {
             let bytes = borsh::to_vec(&note).expect("writing to a Vec does not fail");
             (author, Bytes::from(bytes))
         });
-        self.update_status_facts(|facts| facts.seal_notes = encoded_seals.collect());
+        self.update_status_facts(|facts| facts.encoded_seal_notes = encoded_seals.collect());
     }
 }

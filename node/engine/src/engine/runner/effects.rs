@@ -178,8 +178,8 @@ impl EngineRunner {
                 Effect::Sealed { epoch } => {
                     self.data_dir.note_commitments()?;
                     self.status
-                        .send_modify(|status| status.sealed_epoch = Some(epoch));
-                    self.update_status_facts(|facts| facts.sealed_epoch = Some(epoch));
+                        .send_modify(|status| status.highest_sealed_epoch = Some(epoch));
+                    self.update_status_facts(|facts| facts.highest_sealed_epoch = Some(epoch));
                 }
                 Effect::SealLost { epoch } => {
                     tracing::error!(
@@ -318,14 +318,15 @@ impl EngineRunner {
 
         // Include the previous epoch's validators: a lagging one may still be voting on that
         // epoch's last block.
-        let validator_sets = std::iter::once(&head.validators).chain(&head.previous_validators);
+        let validator_sets =
+            std::iter::once(&head.next_block_validators).chain(&head.ended_epoch_validators);
         let members = validator_sets.flat_map(|set| set.members());
         let highest_votes = members.filter_map(|member| {
             let vote = driver.highest_vote_of(&member.public_key)?;
             Some((member.public_key, encode_vote(vote)))
         });
 
-        self.update_status_facts(|facts| facts.highest_votes = highest_votes.collect());
+        self.update_status_facts(|facts| facts.encoded_highest_votes = highest_votes.collect());
     }
 
     /// Updates the highest vote that the status exchange reports back to one validator. The vote
@@ -335,7 +336,7 @@ impl EngineRunner {
             return;
         };
         let bytes = encode_vote(vote);
-        self.update_status_facts(|facts| facts.highest_votes.insert(*validator, bytes));
+        self.update_status_facts(|facts| facts.encoded_highest_votes.insert(*validator, bytes));
     }
 
     /// Publishes when each validator's last vote arrived, and when this node last signed one.
@@ -346,11 +347,11 @@ impl EngineRunner {
             let (round_trip, prevote_delay) = driver.latencies_of(&vote.validator);
             VoteArrival {
                 validator: vote.validator,
-                height: vote.height,
+                highest_voted_height: vote.highest_voted_height,
                 last_seen_at: to_instant(vote.last_seen_at),
                 behind_others_since: vote.behind_others_since.map(to_instant),
                 behind_this_node_since: vote.behind_this_node_since.map(to_instant),
-                round_trip,
+                round_trip_time: round_trip,
                 prevote_delay,
             }
         };
@@ -362,7 +363,7 @@ impl EngineRunner {
             facts.vote_arrivals.votes.clear();
             let arrivals = driver.last_votes().map(to_arrival);
             facts.vote_arrivals.votes.extend(arrivals);
-            facts.vote_arrivals.last_signed = last_signed;
+            facts.vote_arrivals.last_own_vote_signed = last_signed;
         });
     }
 

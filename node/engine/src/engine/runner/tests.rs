@@ -43,7 +43,7 @@ async fn a_node_that_accepts_a_registry_before_consensus_starts_refuses_another_
         let (reply, answer) = tokio::sync::oneshot::channel();
         let introduction = RegistryIntroduction {
             registry_start_history: vec![start],
-            take_over: false,
+            should_take_over: false,
             reply,
         };
         bench
@@ -60,7 +60,7 @@ async fn a_node_that_accepts_a_registry_before_consensus_starts_refuses_another_
             .runner
             .promises_to_registry
             .get()
-            .accepted_registry_start,
+            .accepted_registry_run,
         Some(start())
     );
 }
@@ -72,8 +72,8 @@ async fn directives_from_another_registry_or_with_a_lower_ballot_are_refused() {
     assert_eq!(why, "other_start", "nobody was met");
     bench.obeyed(meet(&[start()])).await;
     let elsewhere = Ballot {
-        registry_start: other_start(),
-        attempt: 9,
+        opening_registry_run: other_start(),
+        attempt_number: 9,
     };
     for order in [survey(elsewhere, OLD), seal(elsewhere, OLD)] {
         let why = bench.refused(order).await;
@@ -173,13 +173,13 @@ async fn a_node_that_promised_to_stop_voting_in_an_epoch_keeps_the_promise_after
         (answer.sealed_epoch, statement.statement.sealed_epoch),
         (Some(OLD), OLD)
     );
-    assert_eq!(bench.book().sealed_epoch, Some(OLD));
+    assert_eq!(bench.book().highest_sealed_epoch, Some(OLD));
     // After a restart the node reports its seal at once, although it is too soon for a new seal.
     bench = Box::pin(bench.restarted()).await;
     bench.runner.started_at = std::time::Instant::now();
     assert_eq!(bench.runner.validator.driver().sealed_epoch(), Some(OLD));
-    assert_eq!(bench.book().sealed_epoch, Some(OLD));
-    assert_eq!(bench.runner.status.borrow().sealed_epoch, Some(OLD));
+    assert_eq!(bench.book().highest_sealed_epoch, Some(OLD));
+    assert_eq!(bench.runner.status.borrow().highest_sealed_epoch, Some(OLD));
     let again = bench
         .obeyed(seal(ballot(1), OLD))
         .await
@@ -217,8 +217,8 @@ async fn a_node_with_the_wrong_disk_or_a_damaged_or_rolled_back_log_refuses_to_j
     bench.input(Input::SealSeen(note)).await;
     let why = bench.refused(seal(ballot(1), OLD)).await;
     assert_eq!(why, "unfit_lost_seal");
-    assert!(bench.book().is_unfit, "and it says so");
-    assert!(bench.runner.status.borrow().unfit_reason.is_some());
+    assert!(bench.book().is_unfit_to_vote, "and it says so");
+    assert!(bench.runner.status.borrow().unfit_to_vote_reason.is_some());
     assert_eq!(bench.runner.validator.driver().sealed_epoch(), None);
 }
 
@@ -230,20 +230,20 @@ async fn a_node_that_sees_its_own_vote_missing_from_its_log_stops_voting_even_af
         bench.input(testimony(from, vote)).await;
     }
     assert!(bench.runner.status.borrow().is_voting);
-    assert!(!bench.book().is_unfit);
+    assert!(!bench.book().is_unfit_to_vote);
     let own = bench.key.clone();
     bench
         .vote(&own, VoteKind::Prevote, Some(Hash([9; 32])))
         .await;
-    let unfit = bench.runner.status.borrow().unfit_reason.clone();
+    let unfit = bench.runner.status.borrow().unfit_to_vote_reason.clone();
     assert_eq!(unfit, Some(UnfitToVoteReason::LostVote));
-    assert!(bench.book().is_unfit && !bench.runner.status.borrow().is_voting);
+    assert!(bench.book().is_unfit_to_vote && !bench.runner.status.borrow().is_voting);
     bench.obeyed(meet(&[start()])).await;
     let why = bench.refused(seal(ballot(1), OLD)).await;
     assert_eq!(why, "unfit_lost_vote");
     bench = Box::pin(bench.restarted()).await;
     assert_eq!(
-        bench.runner.status.borrow().unfit_reason,
+        bench.runner.status.borrow().unfit_to_vote_reason,
         Some(UnfitToVoteReason::LostVote),
         "a restart forgets it"
     );
@@ -276,7 +276,12 @@ async fn a_recovery_from_quorum_loss_with_no_locked_block_starts_a_new_epoch_at_
     bench = Box::pin(bench.restarted()).await;
     let answer = bench.obeyed(meet(&[start()])).await;
     assert_eq!(answer.staged_draft.unwrap().ballot, ballot(2));
-    assert!(bench.book().seal_notes.contains_key(&key(2).public()));
+    assert!(
+        bench
+            .book()
+            .encoded_seal_notes
+            .contains_key(&key(2).public())
+    );
     assert_eq!(bench.refused(stage(ballot(1))).await, "ballot_below");
     assert_eq!(
         bench.runner.validator.driver().epoch(),
@@ -333,7 +338,12 @@ async fn a_recovery_from_quorum_loss_with_no_locked_block_starts_a_new_epoch_at_
         assert_eq!(said.newer_epoch_record.as_deref(), Some(&record));
         assert!(said.seal_statement.is_none() && said.seal_preview.is_none());
     }
-    assert!(bench.book().seal_notes.contains_key(&bench.key.public()));
+    assert!(
+        bench
+            .book()
+            .encoded_seal_notes
+            .contains_key(&bench.key.public())
+    );
     // The new epoch is still in force after a restart.
     bench = Box::pin(bench.restarted()).await;
     assert_eq!(bench.runner.validator.driver().epoch(), Some(Epoch(1)));
@@ -379,7 +389,7 @@ async fn a_recovery_finalises_a_locked_block_on_the_node_that_has_it_and_on_one_
     bench.give_locked(bytes.clone());
     let answer = learner.obeyed(stage.clone()).await;
     let theirs = answer.draft_acknowledgement.unwrap();
-    assert_eq!(theirs.member, learner.key.public());
+    assert_eq!(theirs.member_key, learner.key.public());
     assert_eq!(
         learner.runner.locked_block(hash),
         Some(bytes),
@@ -422,8 +432,8 @@ async fn an_epoch_record_that_contradicts_the_chain_stops_the_engine_and_disable
     bench.decide().await;
     let ended = bench.ended(Directive::EpochRecord { record }).await;
     assert!(matches!(ended, EngineError::Conflict(_)), "{ended}");
-    assert!(bench.runner.status.borrow().unfit_reason.is_some());
-    assert!(bench.book().is_unfit);
+    assert!(bench.runner.status.borrow().unfit_to_vote_reason.is_some());
+    assert!(bench.book().is_unfit_to_vote);
     let noted = bench
         .runner
         .data_dir
@@ -527,7 +537,7 @@ async fn a_second_record_for_the_same_epoch_is_refused_and_its_signer_is_reporte
     let status = bench.runner.status.borrow().clone();
     let authority = bench.runner.chain.spec().authorities.first_authority_key;
     assert!(status.equivocators.iter().eq(&authority), "{status:?}");
-    let validators = &bench.runner.chain.head().validators;
+    let validators = &bench.runner.chain.head().next_block_validators;
     assert_eq!(validators.record_hash(), in_force, "the first one stays");
 }
 
@@ -578,9 +588,9 @@ async fn consensus_does_not_start_while_the_consensus_log_is_ahead_of_the_chain(
 async fn a_restarted_node_still_reports_the_highest_vote_it_received_from_each_validator() {
     let mut bench = Bench::new().await;
     bench.decide().await;
-    let before = bench.book().highest_votes.clone();
+    let before = bench.book().encoded_highest_votes.clone();
     assert!(before.contains_key(&key(2).public()));
     bench = Box::pin(bench.restarted()).await;
-    assert_eq!(bench.book().highest_votes, before);
-    assert!(!bench.book().is_unfit);
+    assert_eq!(bench.book().encoded_highest_votes, before);
+    assert!(!bench.book().is_unfit_to_vote);
 }

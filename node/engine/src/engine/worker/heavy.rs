@@ -27,9 +27,9 @@ use super::{JobControl, base_fee_above};
 /// Builds heavy blocks, either as the leader or at the same time as the leader.
 pub(super) struct HeavyBlockBuilder {
     /// Limit on the wall time of one attempt.
-    timeout: Duration,
+    attempt_timeout: Duration,
     /// Limit on the CPU time of a transaction.
-    cpu_time_limit: Duration,
+    transaction_cpu_time_limit: Duration,
     /// The total CPU time of the unfinished attempts of each transaction above the gas cap. The
     /// attempts are added up because, on a busy machine, no single one might reach the limit.
     cpu_time_by_transaction: BTreeMap<B256, Duration>,
@@ -40,8 +40,8 @@ pub(super) struct HeavyBlockBuilder {
 impl Default for HeavyBlockBuilder {
     fn default() -> Self {
         Self {
-            timeout: HEAVY_TIMEOUT,
-            cpu_time_limit: MAX_TRANSACTION_TIME,
+            attempt_timeout: HEAVY_TIMEOUT,
+            transaction_cpu_time_limit: MAX_TRANSACTION_TIME,
             cpu_time_by_transaction: BTreeMap::new(),
             transactions_too_slow_once: BTreeSet::new(),
         }
@@ -79,14 +79,14 @@ impl HeavyBlockBuilder {
         txpool.limit_heavy_sender(&hash);
 
         let limit = HeavyTransactionTimeLimit {
-            control,
-            deadline: Instant::now() + self.timeout,
-            cpu_budget: CpuBudget::new(self.cpu_time_limit),
+            job_control: control,
+            deadline: Instant::now() + self.attempt_timeout,
+            cpu_budget: CpuBudget::new(self.transaction_cpu_time_limit),
             is_within_transaction_gas_cap: tx.gas_limit() <= TRANSACTION_GAS_CAP,
         };
         let mut source = SingleTxSource {
             tx: Some(tx),
-            pool: txpool.best(base_fee_above(chain)),
+            txpool_feedback: txpool.best(base_fee_above(chain)),
             is_interrupted: false,
         };
         let built = chain.build(attributes, &mut source, &limit)?;
@@ -117,7 +117,7 @@ impl HeavyBlockBuilder {
         limit: &HeavyTransactionTimeLimit<'_>,
     ) {
         let mut cpu_time_used = self
-            .cpu_time_limit
+            .transaction_cpu_time_limit
             .saturating_sub(limit.cpu_budget.remaining());
         if !limit.is_within_transaction_gas_cap {
             self.cpu_time_by_transaction
@@ -133,7 +133,7 @@ impl HeavyBlockBuilder {
         // If the round is still running, neither its deadline nor a cancellation interrupted the
         // transaction. So the transaction must have exceeded its own execution limits.
         let has_hit_own_limit = !limit.is_round_over();
-        if has_hit_own_limit || cpu_time_used >= self.cpu_time_limit {
+        if has_hit_own_limit || cpu_time_used >= self.transaction_cpu_time_limit {
             txpool.set_aside(&hash);
         } else {
             tracing::warn!(
@@ -146,7 +146,7 @@ impl HeavyBlockBuilder {
 
 /// The time limit of a heavy transaction: the round's deadline and, above the gas cap, CPU time.
 struct HeavyTransactionTimeLimit<'a> {
-    control: &'a JobControl,
+    job_control: &'a JobControl,
     deadline: Instant,
     cpu_budget: CpuBudget,
     /// Whether the transaction's gas limit is within the cap. Gas then bounds its work, so a slow
@@ -156,7 +156,7 @@ struct HeavyTransactionTimeLimit<'a> {
 
 impl HeavyTransactionTimeLimit<'_> {
     fn is_round_over(&self) -> bool {
-        self.control.is_cancelled() || Instant::now() >= self.deadline
+        self.job_control.is_cancelled() || Instant::now() >= self.deadline
     }
 }
 
@@ -180,7 +180,7 @@ impl TimeLimit for HeavyTransactionTimeLimit<'_> {
 struct SingleTxSource {
     tx: Option<Tx>,
     /// Used only to report to the txpool why the transaction was skipped or discarded.
-    pool: BestTransactions,
+    txpool_feedback: BestTransactions,
     is_interrupted: bool,
 }
 
@@ -190,11 +190,11 @@ impl TxSource for SingleTxSource {
     }
 
     fn skip_sender(&mut self, tx: &Tx, reason: &SenderSkipReason) {
-        self.pool.skip_sender(tx, reason);
+        self.txpool_feedback.skip_sender(tx, reason);
     }
 
     fn discard(&mut self, tx: &Tx, error: &TransactionError) {
-        self.pool.discard(tx, error);
+        self.txpool_feedback.discard(tx, error);
     }
 
     fn interrupted(&mut self, _: &Tx) {

@@ -111,7 +111,7 @@ impl BlockWorker {
     ) -> Result<(), EngineError> {
         let tip = self.chain.tip();
         let is_unchanged = tip.hash == previous_head.hash
-            && tip.validators.epoch() == previous_head.validators.epoch();
+            && tip.next_block_validators.epoch() == previous_head.next_block_validators.epoch();
         if is_unchanged {
             return Ok(());
         }
@@ -150,13 +150,13 @@ impl BlockWorker {
 
         let raw = RawBlock {
             epoch_records: sync_block.records.iter().cloned().map(Arc::new).collect(),
-            block: sync_block.encoded_block.clone(),
-            proof: sync_block.proof.clone(),
+            encoded_block: sync_block.encoded_block.clone(),
+            proof: sync_block.finality_proof.clone(),
         };
         // Reuse the cached result if this node has already executed the block as a proposal.
         let execute = |hash: &B256| match self.take_cached(hash) {
             Some(cached) => Ok(Ok(cached.executed)),
-            None => self.decode_and_execute(&raw.block, &NoTimeLimit),
+            None => self.decode_and_execute(&raw.encoded_block, &NoTimeLimit),
         };
 
         match chain.importer().apply(&raw, execute)? {

@@ -54,7 +54,7 @@ impl PreviewExecutor {
         }
 
         let part_started_at = Instant::now();
-        let Ok(decoded) = txpool.decode_block(&part.block) else {
+        let Ok(decoded) = txpool.decode_block(&part.part_encoded_as_block) else {
             return Ok(None);
         };
 

@@ -75,7 +75,7 @@ fn grow(chain: &Chain, count: u64, timestamp: u64) -> Vec<SyncBlock> {
         let block = SyncBlock {
             records: Vec::new(),
             encoded_block: built.encoded_block.clone(),
-            proof: certificate.clone().into(),
+            finality_proof: certificate.clone().into(),
         };
         chain.append(built, certificate).unwrap();
         chain.publish().unwrap();
@@ -140,7 +140,7 @@ impl World {
 
 /// The certificate of a block that was decided by votes.
 fn certificate(block: &mut SyncBlock) -> &mut CommitCertificate {
-    match &mut block.proof {
+    match &mut block.finality_proof {
         FinalityProof::Certificate(certificate) => certificate,
         FinalityProof::Record(_) => panic!("it was adopted"),
     }
@@ -161,18 +161,18 @@ fn blocks_from_sync_are_applied_up_to_the_first_invalid_one() {
         }),
         ("signed by a stranger", |block, chain, stranger| {
             let (height, hash) = (block.height(), certificate(block).block_hash);
-            block.proof = certify(chain, stranger, height, hash).into();
+            block.finality_proof = certify(chain, stranger, height, hash).into();
         }),
         ("another block's certificate", |block, chain, _| {
             let height = block.height();
-            block.proof = certify(chain, &validator(), height, Hash([3; 32])).into();
+            block.finality_proof = certify(chain, &validator(), height, Hash([3; 32])).into();
         }),
         ("garbage under a good certificate", |block, _, _| {
             block.encoded_block = vec![0xc0; 40].into();
         }),
         ("a gap", |block, chain, _| {
             let hash = certificate(block).block_hash;
-            block.proof = certify(chain, &validator(), Height(9), hash).into();
+            block.finality_proof = certify(chain, &validator(), Height(9), hash).into();
         }),
     ];
     for (what, spoil) in spoil {
@@ -223,7 +223,7 @@ fn a_commit_at_a_height_that_sync_has_stored_succeeds_only_for_the_same_block() 
 fn a_proposed_block_is_valid_only_if_it_decodes_and_matches_its_hash() {
     let mut world = world();
     let good = world.blocks[0].clone();
-    let hash = good.proof.block().unwrap();
+    let hash = good.finality_proof.block().unwrap();
     for (bytes, block, valid) in [
         (good.encoded_block.to_vec(), hash, true),
         (good.encoded_block.to_vec(), Hash([1; 32]), false),
@@ -246,7 +246,7 @@ fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
     let blocks = world.blocks.clone();
     let (bytes, hash) = (
         blocks[0].encoded_block.to_vec(),
-        blocks[0].proof.block().unwrap(),
+        blocks[0].finality_proof.block().unwrap(),
     );
     assert!(world.check(Height(1), hash, &bytes).is_ok());
     match world.answers.try_recv() {
@@ -308,7 +308,7 @@ fn if_the_head_is_dated_in_the_future_the_next_block_may_repeat_but_not_exceed_i
         (&blocks[1], ExecutionVerdict::Valid),
     ] {
         while world.answers.try_recv().is_ok() {}
-        let hash = block.proof.block().unwrap();
+        let hash = block.finality_proof.block().unwrap();
         assert!(world.check(Height(2), hash, &block.encoded_block).is_ok());
         let answer = world.answers.try_recv();
         assert!(matches!(answer, Ok(WorkerOutput::Checked { verdict, .. }) if verdict == expected));
@@ -320,7 +320,7 @@ fn a_block_an_hour_behind_the_clock_is_valid() {
     let mut world = world_at(unix_now_s() - 3_600);
     let blocks = world.blocks.clone();
     for block in &blocks {
-        let (height, hash) = (block.height(), block.proof.block().unwrap());
+        let (height, hash) = (block.height(), block.finality_proof.block().unwrap());
         let checked = world.check(height, hash, &block.encoded_block);
         assert!(checked.is_ok());
         assert!(matches!(

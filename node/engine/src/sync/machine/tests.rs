@@ -37,7 +37,7 @@ fn block(height: u64, good: bool, bytes: usize) -> SyncBlock {
     SyncBlock {
         records: Vec::new(),
         encoded_block: Bytes::from(content),
-        proof: FinalityProof::Certificate(CommitCertificate {
+        finality_proof: FinalityProof::Certificate(CommitCertificate {
             epoch: Epoch(0),
             height: Height(height),
             round: Round(0),
@@ -423,7 +423,7 @@ impl World {
         );
         assert!(self.state.buffered_bytes() <= MAX_BUFFERED_BYTES + MAX_SYNC_RESPONSE_BYTES);
         for peer in self.state.peers.values() {
-            assert!(peer.open_requests <= MAX_OPEN_REQUESTS_PER_PEER);
+            assert!(peer.open_request_count <= MAX_OPEN_REQUESTS_PER_PEER);
         }
     }
 
@@ -654,7 +654,7 @@ fn executed(state: &mut SyncMachine, gas: &[u64], served: Option<u64>) -> usize 
         };
         actions.extend(state.step(ms(0), input));
     }
-    assert_eq!(state.status(ms(0)).tip, head);
+    assert_eq!(state.status(ms(0)).own_tip_height, head);
     count
 }
 

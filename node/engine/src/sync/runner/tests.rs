@@ -54,7 +54,7 @@ fn block(height: u64, tag: u8, bytes: usize) -> SyncBlock {
     SyncBlock {
         records: Vec::new(),
         encoded_block: Bytes::from(content),
-        proof: FinalityProof::Certificate(CommitCertificate {
+        finality_proof: FinalityProof::Certificate(CommitCertificate {
             epoch,
             height: Height(height),
             round,
@@ -88,7 +88,7 @@ impl BlockApplier for Store {
         let mut chain_blocks = self.blocks.lock();
         for block in blocks {
             let tip = Height(chain_blocks.len() as u64);
-            let certificate = block.proof.certificate().expect("none is adopted");
+            let certificate = block.finality_proof.certificate().expect("none is adopted");
             if certificate.height <= tip {
                 continue;
             }
@@ -158,14 +158,14 @@ impl Node {
             Arc::new(move |_| PeerStatus {
                 chain: chain(),
                 height: shown.tip_height(),
-                oldest_height: Height(1),
+                oldest_held_height: Height(1),
                 head_hash: Hash([0; 32]),
                 epoch: Epoch(0),
                 sealed_epoch: None,
-                is_unfit: false,
-                version: String::new(),
+                is_unfit_to_vote: false,
+                software_version: String::new(),
                 receiver_highest_vote: None,
-                receiver_seal: None,
+                receiver_sealed_note: None,
             }),
             &mut Registry::default(),
         )
@@ -184,7 +184,7 @@ impl Node {
             while let Some(event) = events.recv().await {
                 match event {
                     NetworkEvent::StatusOf { peer, status } => {
-                        handle.report_peer_heights(peer, status.height, status.oldest_height);
+                        handle.report_peer_heights(peer, status.height, status.oldest_held_height);
                     }
                     NetworkEvent::Disconnected(peer) => handle.report_peer_disconnected(peer),
                     NetworkEvent::BlocksWanted {
@@ -216,7 +216,7 @@ impl Node {
 
     async fn reaches(&self, height: u64) {
         let mut status = self.sync.status();
-        let wait = status.wait_for(|s| s.tip.0 >= height && s.is_caught_up());
+        let wait = status.wait_for(|s| s.own_tip_height.0 >= height && s.is_caught_up());
         let done = timeout(DEADLINE, wait).await.is_ok();
         assert!(
             done,
@@ -305,7 +305,7 @@ async fn a_peer_that_forges_blocks_is_banned_and_sync_completes_from_an_honest_p
     let empty = Node::start(9, Store::new(Vec::new())).await;
     connect(&[&forger, &empty]).await;
     let mut status = empty.sync.status();
-    let stuck = timeout(DEADLINE, status.wait_for(|s| s.tip.0 == 299))
+    let stuck = timeout(DEADLINE, status.wait_for(|s| s.own_tip_height.0 == 299))
         .await
         .is_ok();
     assert!(stuck, "{:?}", empty.sync.status().borrow());

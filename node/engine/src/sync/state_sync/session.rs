@@ -170,8 +170,8 @@ impl StateSyncSession {
         };
         let first_block = RawBlock {
             epoch_records: fetched.records.into_iter().map(Arc::new).collect(),
-            block: fetched.encoded_block,
-            proof: fetched.proof,
+            encoded_block: fetched.encoded_block,
+            proof: fetched.finality_proof,
         };
 
         let mut survey = EpochWalkDryRun::new(Arc::clone(spec));

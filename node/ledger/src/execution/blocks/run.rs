@@ -71,7 +71,7 @@ struct ExecutionProgress {
     /// Gas of the calls to the account rules. It counts against the gas limit, but nobody pays.
     account_rules_gas: u64,
     /// The limit on the logs of a block; `None` on chains of earlier releases.
-    max_log_bytes: Option<u64>,
+    max_log_bytes_per_block: Option<u64>,
     /// Whether a transaction may lack a chain id.
     allows_unprotected_txs: bool,
     log_bytes: u64,
@@ -116,7 +116,7 @@ impl<'a> BlockExecution<'a> {
             gas_limit: header.gas_limit,
             gas_used: 0,
             account_rules_gas: 0,
-            max_log_bytes: spec.max_log_bytes,
+            max_log_bytes_per_block: spec.max_log_bytes_per_block,
             allows_unprotected_txs: spec.allows_unprotected_txs,
             log_bytes: 0,
             max_receipt_bytes: None,
@@ -203,7 +203,7 @@ impl<'a> BlockExecution<'a> {
 
         // Nothing is committed yet, so the transaction can still be left out.
         let bytes = log_bytes(&logs);
-        if let Some(limit) = self.progress.max_log_bytes
+        if let Some(limit) = self.progress.max_log_bytes_per_block
             && self.progress.log_bytes.saturating_add(bytes) > limit
         {
             return Ok(TransactionInclusion::LogsDoNotFit { bytes, limit });

@@ -29,7 +29,7 @@ pub(in crate::state) struct TrieUpdate {
     /// The branches that changed; `None` for one that is to be removed.
     pub(in crate::state) changed_branches: Vec<(Nibbles, Option<Arc<TrieBranch>>)>,
     /// The previous values of the changed branches that were stored before.
-    pub(in crate::state) replaced_branches: Vec<(Nibbles, Arc<TrieBranch>)>,
+    pub(in crate::state) previous_branch_values: Vec<(Nibbles, Arc<TrieBranch>)>,
 }
 
 /// Applies changes, ascending by key, to a trie.
@@ -56,7 +56,7 @@ pub(in crate::state) fn update<V: Value>(
 
     Ok(TrieUpdate {
         root: after.root(&mut update.hasher),
-        replaced_branches: update.replaced_branches,
+        previous_branch_values: update.previous_branch_values,
         changed_branches: branches,
     })
 }
@@ -177,7 +177,7 @@ impl<V: Value> RebuiltChild<'_, V> {
 struct TrieUpdater<'a, 'b, V> {
     trie: &'a dyn StoredTrie<V>,
     changed_branch_sink: &'a mut BranchSink<'b>,
-    replaced_branches: Vec<(Nibbles, Arc<TrieBranch>)>,
+    previous_branch_values: Vec<(Nibbles, Arc<TrieBranch>)>,
     hasher: TrieNodeHasher,
 }
 
@@ -186,7 +186,7 @@ impl<'a, 'b, V: Value> TrieUpdater<'a, 'b, V> {
         Self {
             trie,
             changed_branch_sink: changed,
-            replaced_branches: Vec::new(),
+            previous_branch_values: Vec::new(),
             hasher: TrieNodeHasher::default(),
         }
     }
@@ -224,11 +224,11 @@ impl<'a, 'b, V: Value> TrieUpdater<'a, 'b, V> {
                 let mut changed = |prefix, branch| branches.push((prefix, branch));
                 let mut update = TrieUpdater::new(trie, &mut changed);
                 let after = update.update_child(prefix, &branch, group);
-                (after, update.replaced_branches, branches)
+                (after, update.previous_branch_values, branches)
             });
             for (group, (after, replaced, branches)) in groups.iter().zip(results) {
                 parts[child_index(group)] = Some(RebuiltChild::Changed(after?));
-                self.replaced_branches.extend(replaced);
+                self.previous_branch_values.extend(replaced);
                 for (prefix, branch) in branches {
                     (self.changed_branch_sink)(prefix, branch);
                 }
@@ -236,7 +236,7 @@ impl<'a, 'b, V: Value> TrieUpdater<'a, 'b, V> {
         }
 
         let joined = self.join(prefix, &mut parts, true);
-        self.replaced_branches.push((prefix, branch));
+        self.previous_branch_values.push((prefix, branch));
         joined
     }
 

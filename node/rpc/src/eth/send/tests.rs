@@ -17,7 +17,8 @@ fn only_transactions_beyond_the_burst_allowance_time_out_waiting_for_admission()
         let deadline = CallDeadline::at(std::time::Instant::now() + Duration::from_secs(3_600));
         let call = RpcCall::new(&fixture.rpc(), Caller::default(), deadline);
         // Leaves two permits: the first transaction outbids an empty pool, so only the second depends on its permit.
-        call.burst_permits.forget_permits(BURST_TRANSACTIONS - 2);
+        call.transaction_burst_permits
+            .forget_permits(BURST_TRANSACTIONS - 2);
         let to = TxKind::Call(Address::repeat_byte(7));
         let raws = [(); 3].map(|()| fixture.sign(to, 1, Bytes::new()));
 
@@ -39,7 +40,7 @@ fn only_transactions_beyond_the_burst_allowance_time_out_waiting_for_admission()
         ];
         assert_eq!(answers.collect::<Vec<_>>(), expected);
         // The pool had room, and the permits are free again.
-        assert_eq!(call.burst_permits.available_permits(), 2);
+        assert_eq!(call.transaction_burst_permits.available_permits(), 2);
         accept(&call, raws[2].clone()).await.unwrap();
     });
 }

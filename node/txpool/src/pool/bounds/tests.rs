@@ -40,7 +40,7 @@ fn client_transactions_behind_a_nonce_gap_cannot_fill_the_pool() {
     add(&mut pool, TxOrigin::Local, 1, 0).unwrap();
     add(&mut pool, TxOrigin::Peer, 2, 1).unwrap();
     let closed = add(&mut pool, TxOrigin::Local, 0, 0).unwrap();
-    assert_eq!(closed.promoted.len(), 5);
+    assert_eq!(closed.promoted_to_executable.len(), 5);
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn only_old_transactions_behind_a_gap_expire() {
 fn pool_capacity_scales_with_the_gas_limit_up_to_the_memory_limit() {
     let fixed = limits(16);
     let growing = TxPoolLimits {
-        max_growth_bytes: 2 * fixed.max_bytes,
+        max_gas_scaled_extra_bytes: 2 * fixed.max_bytes,
         ..fixed
     };
     let [mut fixed, mut growing] = [fixed, growing].map(|limits| Pool::new(limits, BASE_FEE));

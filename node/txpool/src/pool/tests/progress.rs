@@ -40,7 +40,7 @@ proptest! {
         affordable in 1..8u64,
         kilobytes in 0..3usize,
     ) {
-        let limits = TxPoolLimits { max_transactions: 12, max_bytes: 16_000, max_growth_bytes: 0, max_per_sender: 3, max_nonce_gap: 6 };
+        let limits = TxPoolLimits { max_transactions: 12, max_bytes: 16_000, max_gas_scaled_extra_bytes: 0, max_per_sender: 3, max_nonce_gap: 6 };
         let mut pool = Pool::new(limits, BASE_FEE);
         let state = SenderState { balance: U256::from(affordable * GAS * BASE_FEE), ..rich(0) };
         let mut states = (0..3).map(|from| (signer(from).address(), state)).collect();

@@ -43,10 +43,10 @@ fn all_report(state: &mut Cluster, now: Now) {
 
 fn last_swap(replaced: u8, successor: u8, until: Now) -> LastUnheardValidatorReplacement {
     let swap = UnheardValidatorReplacement {
-        replaced: key(replaced).public(),
+        replaced_validator_key: key(replaced).public(),
         replaced_node_incarnation: 0,
-        successor: key(successor).public(),
-        at_ms: 0,
+        successor_key: key(successor).public(),
+        decided_at_ms: 0,
     };
     LastUnheardValidatorReplacement {
         replacement: swap,
@@ -159,7 +159,7 @@ fn the_alert_that_a_replacement_also_fails_to_vote_stays_until_its_votes_arrive(
 fn replacing_a_non_voting_validator_is_persisted_before_the_change_is_signed() {
     let mut state = not_voting();
     let at = ClockReadings {
-        now: AT,
+        monotonic_now: AT,
         wall_ms: 5_000,
     };
     let mut out = EffectCollector::new(at, 1);
@@ -241,7 +241,7 @@ fn only_valid_evidence_of_double_signing_marks_a_validator_as_failed() {
         .genesis_document
         .chain();
     let at = ClockReadings {
-        now: AT,
+        monotonic_now: AT,
         wall_ms: 0,
     };
     let mut out = EffectCollector::new(at, 1);
@@ -293,27 +293,27 @@ fn only_valid_evidence_of_double_signing_marks_a_validator_as_failed() {
     let node = &status.nodes[&NodeId::numbered(3)];
     let code = node.voting_fault.as_ref().map(|symptom| symptom.code);
     assert_eq!(code, Some(VotingFaultCode::Equivocating));
-    assert!(!node.voting && !node.is_approved_for_seat, "{node:?}");
+    assert!(!node.is_voting && !node.is_approved_for_seat, "{node:?}");
 }
 
 pub(super) fn kept(state: &mut Cluster, change: impl FnOnce(&mut KeptData)) -> Option<KeptStep> {
     let mut data = KeptData {
         node: NodeId::numbered(7),
-        voted: true,
-        archive: false,
-        conflict: false,
-        head: Height(50),
-        oldest: Height(1),
-        removed_ms: 0,
-        key_destroyed: true,
-        release: Release::None,
-        ordered: None,
-        disk: None,
+        was_validator: true,
+        was_archive_node: false,
+        contradicts_authority_record: false,
+        head_height: Height(50),
+        oldest_held_height: Height(1),
+        removed_at_unix_ms: 0,
+        is_key_destroyed: true,
+        operator_release_state: Release::None,
+        ordered_step: None,
+        file_system_id: None,
     };
     change(&mut data);
     let keep = state.kernel.rules.replaced_validator_data_ttl;
-    state.retention = DataRetention::restored([data].into_iter(), keep, 0);
-    planning::observe(state, AT, None).retained_data[0].due_step
+    state.removed_node_data_retention = DataRetention::restored([data].into_iter(), keep, 0);
+    planning::observe(state, AT, None).removed_nodes_with_data[0].due_step
 }
 
 #[test]
@@ -330,7 +330,7 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
             .get_mut(&NodeId::numbered(i))
             .unwrap();
         let (_, beat) = node.volatile.last_heartbeat.as_mut().unwrap();
-        beat.oldest_block = Height(oldest);
+        beat.oldest_held_block = Height(oldest);
         beat.catch_up_progress = fetches.then_some(CatchUpProgress::History {
             oldest_block: Height(oldest),
             origin: axolotl_common::Origin::ZERO,
@@ -348,9 +348,10 @@ fn a_node_that_leaves_runs_until_others_have_the_older_blocks() {
         .requested_departure = Some(DepartureKind::Drain);
     let serves = |state: &Cluster| {
         let observed = planning::observe(state, AT, None).observed_cluster;
-        let count = observed.nodes_serving_history.len() + observed.operator_removed_nodes.len();
+        let count =
+            observed.removed_nodes_serving_history.len() + observed.operator_removed_nodes.len();
         assert_eq!(count, 1, "{observed:?}");
-        observed.nodes_serving_history.contains(&left)
+        observed.removed_nodes_serving_history.contains(&left)
     };
     assert!(!serves(&state), "all have them");
     for i in 2..=4 {
@@ -392,19 +393,19 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
     };
     let mut state = heard(&[100, 100, 100]);
     assert_eq!(kept(&mut state, |_| {}), Some(KeptStep::Erase));
-    let key_left = |data: &mut KeptData| data.key_destroyed = false;
+    let key_left = |data: &mut KeptData| data.is_key_destroyed = false;
     state.kernel.rules.replaced_validator_data_ttl = AT + s(1);
     assert_eq!(kept(&mut state, |_| {}), None, "too early");
     assert_eq!(kept(&mut state, key_left), Some(KeptStep::DestroyKey));
-    let never_voted = |data: &mut KeptData| data.voted = false;
+    let never_voted = |data: &mut KeptData| data.was_validator = false;
     assert_eq!(kept(&mut state, never_voted), Some(KeptStep::Erase));
     state
         .kernel
-        .fleet
+        .managed_nodes
         .note_preflight(Some(Notice::new("no_space", "")), AT);
     assert_eq!(kept(&mut state, |_| {}), Some(KeptStep::Erase));
 
-    let archive = |data: &mut KeptData| data.archive = true;
+    let archive = |data: &mut KeptData| data.was_archive_node = true;
     assert_eq!(kept(&mut state, archive), None);
     assert_eq!(needs(&state).as_deref(), Some("last_archive"));
     state
@@ -421,12 +422,12 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
     // Nodes that took over a state lack the older blocks until they have fetched them.
     for node in state.kernel.nodes.all_mut().values_mut() {
         if let Some((_, beat)) = &mut node.volatile.last_heartbeat {
-            beat.oldest_block = Height(40);
+            beat.oldest_held_block = Height(40);
         }
     }
     assert_eq!(kept(&mut state, |_| {}), None);
     assert_eq!(needs(&state).as_deref(), Some("few_copies"));
-    let as_young = |data: &mut KeptData| data.oldest = Height(40);
+    let as_young = |data: &mut KeptData| data.oldest_held_height = Height(40);
     assert_eq!(kept(&mut state, as_young), Some(KeptStep::Erase));
 
     // One other node holds its blocks: not enough, but an operator may insist.
@@ -441,7 +442,7 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
         "{refused:?}"
     );
     let forced = expiry::release(&state, &label, true, AT).unwrap();
-    let forced = |data: &mut KeptData| data.release = forced.release;
+    let forced = |data: &mut KeptData| data.operator_release_state = forced.operator_release_state;
     assert_eq!(kept(&mut state, forced), Some(KeptStep::Erase));
 
     // Neither key nor data is touched while it may be a survivor's, or evidence.
@@ -457,7 +458,10 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
     let mut halved = heard(&[100, 100]);
     assert_eq!(kept(&mut halved, key_left), None);
     assert_eq!(needs(&halved).as_deref(), Some("open_recovery"));
-    assert_eq!(kept(&mut state, |data| data.conflict = true), None);
+    assert_eq!(
+        kept(&mut state, |data| data.contradicts_authority_record = true),
+        None
+    );
     assert_eq!(needs(&state).as_deref(), Some("open_conflict"));
     state
         .kernel
@@ -472,7 +476,7 @@ fn a_node_with_the_same_label_as_a_running_validator_is_not_a_candidate() {
     let mut state = state(4);
     let fifth = NodeId::numbered(5);
     let node = state.kernel.nodes.all_mut().get_mut(&fifth).unwrap();
-    node.record.approval = SeatApproval::Approved;
+    node.record.seat_approval = SeatApproval::Approved;
     let document = state
         .kernel
         .membership
@@ -504,10 +508,13 @@ fn a_removed_node_that_comes_back_is_not_a_candidate_for_the_validator_set() {
     }
     let fifth = NodeId::numbered(5);
     let node = state.kernel.nodes.all_mut().get_mut(&fifth).unwrap();
-    node.record.approval = SeatApproval::Approved;
+    node.record.seat_approval = SeatApproval::Approved;
     let counted = |state: &Cluster| {
         let observed = snapshot::observe(&state.kernel, AT, None);
-        (observed.candidates.len(), observed.living_node_count)
+        (
+            observed.candidates.len(),
+            observed.living_non_observer_count,
+        )
     };
     assert_eq!(counted(&state), (1, 5));
     kept(&mut state, |data| data.node = fifth);
@@ -534,7 +541,8 @@ fn a_removed_node_that_never_sent_a_heartbeat_is_assumed_to_hold_every_block() {
         beat(&mut state, AT, i, 100);
     }
     assert!(!keeps(&state));
-    let head = |state: &Cluster, label: &NodeId| expiry::data_of(&state.kernel, label, AT, 0).head;
+    let head =
+        |state: &Cluster, label: &NodeId| expiry::data_of(&state.kernel, label, AT, 0).head_height;
     assert_eq!(head(&state, &learner), Height(100));
     beat(&mut state, AT, 5, 40);
     assert_eq!(head(&state, &learner), Height(40));
@@ -545,7 +553,7 @@ fn a_removed_node_that_never_sent_a_heartbeat_is_assumed_to_hold_every_block() {
 #[test]
 fn an_ordinary_standby_replaces_an_archive_node_only_if_no_archive_node_can_be_added() {
     let mut state = state(4);
-    state.kernel.fleet.enable_runtime();
+    state.kernel.managed_nodes.enable_runtime();
     state
         .kernel
         .nodes
@@ -564,7 +572,7 @@ fn an_ordinary_standby_replaces_an_archive_node_only_if_no_archive_node_can_be_a
     );
     state
         .kernel
-        .fleet
+        .managed_nodes
         .note_preflight(Some(Notice::new("quota", "exceeded")), AT);
     assert_eq!(
         snapshot::observe(&state.kernel, AT, None).candidates.len(),

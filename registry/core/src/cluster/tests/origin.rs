@@ -56,7 +56,13 @@ fn no_halt_is_reported_while_the_validators_load_the_genesis() {
             let now = AT + Duration::from_secs(seconds);
             halts::review(
                 &mut state.kernel,
-                &mut EffectCollector::new(ClockReadings { now, wall_ms: 0 }, 1),
+                &mut EffectCollector::new(
+                    ClockReadings {
+                        monotonic_now: now,
+                        wall_ms: 0,
+                    },
+                    1,
+                ),
             );
         }
         state
@@ -75,7 +81,7 @@ fn pruning_needs_full_history_nodes_that_hold_the_first_block_after_a_nonzero_ge
     let permit = |oldest: u64| {
         let mut state = heard(head);
         change_beats(&mut state, |beat| {
-            beat.oldest_block = Height(oldest);
+            beat.oldest_held_block = Height(oldest);
             beat.block_retention = Some(BlockRetentionReport {
                 data_size_budget: None,
                 keeps_every_block: true,
@@ -100,9 +106,9 @@ fn data_of_a_node_that_never_reported_is_kept_until_others_hold_every_block() {
     for (head, oldest, expected) in table {
         let mut state = heard(head);
         state.kernel.rules.replaced_validator_data_ttl = AT / 2;
-        change_beats(&mut state, |beat| beat.oldest_block = Height(oldest));
+        change_beats(&mut state, |beat| beat.oldest_held_block = Height(oldest));
         let step = kept(&mut state, |data| {
-            (data.oldest, data.head) = (Height(0), Height(head));
+            (data.oldest_held_height, data.head_height) = (Height(0), Height(head));
         });
         assert_eq!(step, expected.is_none().then_some(KeptStep::Erase));
         let shown = expiry::kept_data_status(&state, AT);

@@ -68,12 +68,12 @@ impl ArchiveLag {
             // archive may be far older than that.
             let is_count_reliable =
                 self.newest_restorable_height.is_some() || block.was_head_of_source_node;
-            let counted_lag = self.lag(at.now).filter(|_| is_count_reliable);
+            let counted_lag = self.lag(at.monotonic_now).filter(|_| is_count_reliable);
             let lag = counted_lag.map_or(block_age, |counted_lag| counted_lag.min(block_age));
 
-            self.last_measured_lag = Some((at.now, lag));
+            self.last_measured_lag = Some((at.monotonic_now, lag));
             self.newest_restorable_height = Some(block.height);
-            self.oldest_archived_height = progress.oldest_block;
+            self.oldest_archived_height = progress.oldest_archived_block;
             self.last_verified_block = progress.last_verified_block;
         }
 
@@ -84,13 +84,13 @@ impl ArchiveLag {
             self.last_verified_block = None;
         }
 
-        self.start(at.now);
+        self.start(at.monotonic_now);
 
         let failing_since = self
             .ongoing_failure
             .as_ref()
-            .map_or(at.now, |(since, _)| *since);
-        self.ongoing_failure = progress.failure.map(|mut cause| {
+            .map_or(at.monotonic_now, |(since, _)| *since);
+        self.ongoing_failure = progress.current_error.map(|mut cause| {
             cause.truncate(cause.floor_char_boundary(MAX_TEXT_LEN));
             (failing_since, cause)
         });
@@ -100,13 +100,13 @@ impl ArchiveLag {
     pub(crate) fn shown(&self, now: Now) -> Option<ArchiveStatus> {
         Some(ArchiveStatus {
             newest_restorable_height: self.newest_restorable_height,
-            oldest_block: self
+            oldest_restorable_height: self
                 .newest_restorable_height
                 .and(self.oldest_archived_height),
             lag_seconds: self.lag(now)?.as_secs(),
             last_verified_block: self.last_verified_block.clone(),
             timeline_too_active_to_disown: None,
-            failure: self
+            current_error: self
                 .ongoing_failure
                 .as_ref()
                 .map(|(_, cause)| cause.clone()),

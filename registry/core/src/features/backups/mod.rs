@@ -171,7 +171,7 @@ impl Backups {
     /// that time.
     pub(crate) fn succeeded(&mut self, report: BackupSuccess, out: &mut EffectCollector) {
         let summary = report.backup;
-        let newest_of_kind = if summary.state_only {
+        let newest_of_kind = if summary.is_state_only {
             self.last_failure_by_state_only.remove(&true);
             &mut self.newest.state_only
         } else {
@@ -197,13 +197,13 @@ impl Backups {
 
     /// Returns the archives that must not be started again without the operator.
     pub(crate) fn archives(&self) -> &[BackupArchiveIdentity] {
-        &self.newest.archives
+        &self.newest.archives_that_worked
     }
 
     /// Records an archive that works. The archive at `BACKUP_URL` replaces the archive that was
     /// recorded for an earlier value of that setting.
     pub(crate) fn remember(&mut self, archive: BackupArchiveIdentity, out: &mut EffectCollector) {
-        let archives = &mut self.newest.archives;
+        let archives = &mut self.newest.archives_that_worked;
         if archives.contains(&archive) {
             return;
         }
@@ -217,7 +217,7 @@ impl Backups {
     /// Forgets all archives, so that archivers may start new ones. A working archiver reports its
     /// archive again within seconds.
     pub(crate) fn forget_archives(&mut self, out: &mut EffectCollector) {
-        self.newest.archives.clear();
+        self.newest.archives_that_worked.clear();
         out.persist(StoreWrite::Backup(self.newest.clone()));
     }
 
@@ -236,7 +236,7 @@ impl Backups {
     pub(crate) fn shown(&self) -> Option<BackupStatus> {
         let newest = self.newest().max_by_key(|backup| backup.started_ms)?;
         Some(BackupStatus {
-            time: rfc3339(newest.started_ms),
+            started_at: rfc3339(newest.started_ms),
             summary: newest.summary.clone(),
         })
     }
@@ -249,13 +249,13 @@ impl Backups {
             .full
             .as_ref()
             .or(self.newest.state_only.as_ref());
-        let is_overdue = counted_backup.map_or(rules.is_required, |backup| {
+        let is_overdue = counted_backup.map_or(rules.is_overdue_without_backup, |backup| {
             let age_ms = now_ms.saturating_sub(backup.started_ms);
             u128::from(age_ms) > rules.max_age.as_millis()
         });
         let overdue = is_overdue.then(|| BackupWarning::BackupOverdue {
             newest: counted_backup.map(|backup| rfc3339(backup.started_ms)),
-            state_only: counted_backup.is_some_and(|backup| backup.summary.state_only),
+            state_only: counted_backup.is_some_and(|backup| backup.summary.is_state_only),
         });
 
         let failed = self
@@ -288,10 +288,11 @@ pub(crate) fn note_progress(
     };
 
     if let Some(end) = progress.archive_end.clone() {
-        cluster
-            .kernel
-            .epoch_certificates
-            .raise_highest(chain, end.certificate.clone(), out);
+        cluster.kernel.epoch_certificates.raise_highest(
+            chain,
+            end.certificate_nearest_registry_epoch.clone(),
+            out,
+        );
 
         let location_hash = progress
             .archive_identity
@@ -316,7 +317,7 @@ pub(crate) fn note_progress(
             cluster.backups.remember(archive, out);
         }
 
-        let head = cluster.kernel.head(out.input_time.now);
+        let head = cluster.kernel.head(out.input_time.monotonic_now);
         cluster.archive_lag.report(out.input_time, head, progress);
     }
 }

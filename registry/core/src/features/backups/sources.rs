@@ -23,7 +23,7 @@ fn callable_node<'a>(state: &'a KernelState, label: &NodeId) -> Option<&'a NodeR
 /// registry outside the nodes' network.
 pub(crate) fn endpoint(state: &KernelState, label: &NodeId) -> Option<(PublicKey, Vec<String>)> {
     let record = callable_node(state, label)?;
-    let managed = state.fleet.managed_of(record);
+    let managed = state.managed_nodes.managed_of(record);
 
     let mut urls = vec![record.rpc_url.clone()];
     urls.extend(managed.and_then(|managed| managed.public_rpc_url(&record.rpc_url)));
@@ -37,7 +37,8 @@ fn is_foreign(state: &KernelState, label: &NodeId) -> bool {
     let node = state.nodes.all().get(label);
     state.membership.ownership().is_some()
         && node.is_some_and(|node| {
-            node.record.approval != SeatApproval::Approved && node.record.instance_label.is_none()
+            node.record.seat_approval != SeatApproval::Approved
+                && node.record.instance_label.is_none()
         })
 }
 
@@ -58,8 +59,8 @@ pub(crate) fn sources(state: &KernelState, now: Now) -> Vec<BackupSource> {
         Some(BackupSource {
             node: label,
             is_validator: state.membership.has_or_gets_seat(key),
-            oldest_block: heartbeat
-                .oldest_block
+            oldest_held_block: heartbeat
+                .oldest_held_block
                 .max(state.membership.origin().first_block()),
         })
     };

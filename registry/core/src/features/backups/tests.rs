@@ -23,13 +23,13 @@ fn succeed_as(
     took: u64,
 ) -> Backups {
     let at = ClockReadings {
-        now: Now::ZERO,
+        monotonic_now: Now::ZERO,
         wall_ms: hour * HOUR_MS,
     };
     let backup = BackupSummary {
         height: Height(height),
         state_root: Hash([7; 32]),
-        state_only,
+        is_state_only: state_only,
         source_node: NodeId::numbered(1),
         size_bytes: 1,
     };
@@ -53,7 +53,7 @@ fn codes(backups: &Backups, rules: BackupRules, hour: u64) -> Vec<&'static str> 
 fn a_backup_is_overdue_once_the_last_one_started_longer_ago_than_the_maximum_age() {
     let required = BackupRules {
         max_age: Duration::from_secs(5 * 3_600),
-        is_required: true,
+        is_overdue_without_backup: true,
         ..BackupRules::DEFAULT
     };
     let none = Backups::restored(None);

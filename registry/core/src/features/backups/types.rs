@@ -13,8 +13,8 @@ pub struct NewestBackups {
     /// The newest backup that leaves out the older blocks.
     pub state_only: Option<StoredBackup>,
     /// The archives that have worked, the newest last.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub archives: Vec<BackupArchiveIdentity>,
+    #[serde(rename = "archives", default, skip_serializing_if = "Vec::is_empty")]
+    pub archives_that_worked: Vec<BackupArchiveIdentity>,
 }
 
 /// A verified backup.
@@ -32,20 +32,20 @@ pub struct BackupRules {
     /// The age above which the newest backup is overdue.
     pub max_age: Duration,
     /// Whether a backup is also overdue if the chain has none at all.
-    pub is_required: bool,
+    pub is_overdue_without_backup: bool,
     /// Whether the registry runs an archiver, so that lag counts even without a report.
     pub is_continuous: bool,
     /// How long a continuous backup may be behind, or keep failing, without a warning.
-    pub max_lag: Duration,
+    pub max_continuous_backup_lag: Duration,
 }
 
 impl BackupRules {
     /// Suits daily backups, and raises no warning for a chain that is never backed up.
     pub const DEFAULT: Self = Self {
         max_age: Duration::from_secs(36 * 3_600),
-        is_required: false,
+        is_overdue_without_backup: false,
         is_continuous: false,
-        max_lag: Duration::from_secs(30),
+        max_continuous_backup_lag: Duration::from_secs(30),
     };
     /// No backup is ever overdue.
     pub const OFF: Self = Self {

@@ -122,7 +122,7 @@ fn condition_for_warning(warning: &Notice) -> Option<HealthCondition> {
         "full_zone" if warning.field("loss").is_none_or(|loss| loss != "stop") => return None,
         // Each seat waits for a different owner, so the condition names its node.
         "seat_waits" => {
-            condition.node = warning
+            condition.affected_node = warning
                 .field("node")
                 .and_then(|node| node.as_str()?.parse().ok());
         }

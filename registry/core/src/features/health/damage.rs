@@ -27,12 +27,12 @@ pub(crate) fn warnings(
         .all()
         .values()
         .filter(|node| state.is_trusted(&node.record));
-    let unhealthy_after = state.rules.timings.unhealthy_after;
+    let unhealthy_after = state.rules.timings.unhealthy_after_silence;
 
     let was_seen_recently = |node: &&Node| {
         node.volatile
             .last_seen_at
-            .is_some_and(|seen_at| at.now < seen_at + unhealthy_after)
+            .is_some_and(|seen_at| at.monotonic_now < seen_at + unhealthy_after)
     };
     let is_forked = |node: &&Node| {
         state
@@ -49,7 +49,7 @@ pub(crate) fn warnings(
 
     let recent_heartbeats: Vec<&Heartbeat> = trusted_nodes
         .filter_map(|node| node.volatile.last_heartbeat.as_ref())
-        .filter(|(received_at, _)| at.now < *received_at + unhealthy_after)
+        .filter(|(received_at, _)| at.monotonic_now < *received_at + unhealthy_after)
         .map(|(_, heartbeat)| heartbeat)
         .collect();
 
@@ -82,7 +82,9 @@ pub(crate) fn warnings(
         .filter_map(|heartbeat| Some((heartbeat.tls_expires_unix_s?, &heartbeat.node_id)));
     let first_expiry = expiring_certificates.clone().min();
 
-    let former_validators = state.refused_validators.running_former_validators(at.now);
+    let former_validators = state
+        .refused_validators
+        .running_former_validators(at.monotonic_now);
     let has_store_lost_writes = recovery.durable().ballot_state.store_rollback_detected;
 
     let warnings = [

@@ -44,7 +44,7 @@ pub(crate) fn deployment<'a>(
         recovery,
         registry_placement: registry_placement(state, control),
         store_placement: store_placement(state, control),
-        full_copies: copies_with_zones.collect(),
+        full_history_nodes: copies_with_zones.collect(),
     })
 }
 

@@ -213,7 +213,7 @@ fn not_voting_cause(
             .map(|_| NotVotingCause::Silent);
     };
 
-    let managed = node.and_then(|node| state.fleet.managed_of(&node.record));
+    let managed = node.and_then(|node| state.managed_nodes.managed_of(&node.record));
     let awaits_operator_start = || {
         seat.is_instance_running == Some(false)
             && managed.is_some_and(|managed| {

@@ -162,7 +162,7 @@ pub struct HealingDependencies<'a> {
     pub(crate) registry_placement: ServicePlacement,
     pub(crate) store_placement: ServicePlacement,
     /// The complete full copies, with their zones.
-    pub(crate) full_copies: Vec<(NodeId, Option<Zone>)>,
+    pub(crate) full_history_nodes: Vec<(NodeId, Option<Zone>)>,
 }
 
 impl HealingDependencies<'_> {
@@ -196,7 +196,7 @@ impl HealingDependencies<'_> {
         };
 
         let is_lost = |(node, zone): &(NodeId, Option<Zone>)| outage.hits(node, zone.as_ref());
-        if !self.full_copies.is_empty() && self.full_copies.iter().all(is_lost) {
+        if !self.full_history_nodes.is_empty() && self.full_history_nodes.iter().all(is_lost) {
             risks.push(HealingRisk::FullCopiesLost);
         }
 
@@ -239,9 +239,9 @@ impl HealingDependencies<'_> {
     fn surviving_spares(&self, outage: Outage<'_>) -> Vec<&Candidate> {
         let starts_nodes = self.starts_nodes(outage);
         let is_usable = |spare: &&Candidate| {
-            let is_replaceable = starts_nodes && spare.instance.is_some();
+            let is_replaceable = starts_nodes && spare.instance_label_and_origin.is_some();
             !outage.hits(&spare.label, spare.zone.as_ref())
-                && (spare.stage == CandidateStage::Ready || is_replaceable)
+                && (spare.readiness_stage == CandidateStage::Ready || is_replaceable)
         };
         self.observed.candidates.iter().filter(is_usable).collect()
     }
@@ -252,7 +252,11 @@ impl HealingDependencies<'_> {
         let has_machine = match outage {
             Outage::Nodes(_) => true,
             Outage::Zone(lost) => {
-                let has_other_zone = observed.rules.zones.iter().any(|zone| Some(zone) != lost);
+                let has_other_zone = observed
+                    .rules
+                    .available_zones
+                    .iter()
+                    .any(|zone| Some(zone) != lost);
                 let is_surviving_managed_seat =
                     |seat: &Seat| seat.instance_label.is_some() && !outage.hits_seat(seat);
                 has_other_zone || observed.seats.iter().any(is_surviving_managed_seat)
@@ -311,7 +315,7 @@ impl HealingDependencies<'_> {
         let (ready, joining): (Vec<_>, Vec<_>) = self
             .surviving_spares(outage)
             .into_iter()
-            .partition(|spare| spare.stage == CandidateStage::Ready);
+            .partition(|spare| spare.readiness_stage == CandidateStage::Ready);
 
         // Remove the lost nodes from the recovery's view of the cluster.
         let seats = &self.observed.seats;

@@ -258,9 +258,9 @@ impl OperatorWarning {
                 cause: "connection refused".to_owned(),
             }),
             info.declare(&Self::ReleaseDiffers(ReleaseDrift {
-                release: "axolotl-node:0.7.0".to_owned(),
-                running: vec!["axolotl-node:0.6.0".to_owned()],
-                obstacle: None,
+                declared_release: "axolotl-node:0.7.0".to_owned(),
+                other_running_releases: vec!["axolotl-node:0.6.0".to_owned()],
+                upgrade_obstacle: None,
             })),
             info.declare(&Self::NoCharter),
             info.declare(&Self::OwnerShare {
@@ -444,7 +444,7 @@ pub(crate) struct ShellReports {
     pub(crate) nodes_with_stale_settings: Vec<NodeId>,
     /// The size in bytes of a message that the signer refuses although it signs short messages, and
     /// the signer's answer.
-    pub(crate) signer_size_refusal: Option<(usize, Notice)>,
+    pub(crate) signer_refused_size_and_answer: Option<(usize, Notice)>,
     /// The replicas and their store.
     pub(crate) control_plane: ControlPlane,
 }
@@ -457,7 +457,7 @@ impl ShellReports {
             .clone()
             .map(|cause| OperatorWarning::AlertsUndelivered { cause });
         let signer_limited = self
-            .signer_size_refusal
+            .signer_refused_size_and_answer
             .clone()
             .map(|(bytes, fault)| OperatorWarning::SignerLimited { bytes, fault });
 
@@ -490,8 +490,11 @@ impl ShellReports {
 
 /// Returns a warning when `RECOVERY_TRUST` does not fit the number of validators.
 pub(crate) fn trust_warning(state: &KernelState) -> Option<OperatorWarning> {
-    let set = state.membership.chain().map(|chain| &chain.validators);
-    let validators = set.map_or(state.rules.genesis_nodes, |set| set.len());
+    let set = state
+        .membership
+        .chain()
+        .map(|chain| &chain.validators_in_force);
+    let validators = set.map_or(state.rules.genesis_node_count, |set| set.len());
     let rule = set.map_or_else(QuorumRule::default, |set| set.rule());
 
     // Both the registry's setting and the fault model that the chain enforces must be satisfied.
@@ -538,7 +541,7 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<OperatorWarning> {
     let expired_reservation = cluster
         .maintenance
         .reservation()
-        .filter(|reservation| reservation.expired);
+        .filter(|reservation| reservation.is_expired);
     let lacks_charter = state
         .membership
         .ownership()
@@ -553,11 +556,11 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<OperatorWarning> {
         }),
         state
             .rules
-            .open_registration
+            .is_registration_open
             .then_some(OperatorWarning::OpenRegistration),
         state
             .rules
-            .exposes_plain_http
+            .exposes_unconfirmed_plain_http
             .then_some(OperatorWarning::PlainHttp),
         trust_warning(state),
         expired_reservation.map(|reservation| OperatorWarning::MaintenanceExpired {
@@ -570,7 +573,7 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<OperatorWarning> {
             .clone()
             .map(|differences| OperatorWarning::TemplateIgnored { differences }),
         state
-            .fleet
+            .managed_nodes
             .is_shut_down()
             .then_some(OperatorWarning::ShutDown),
     ];
@@ -600,13 +603,13 @@ fn share_warnings(state: &KernelState) -> impl Iterator<Item = OperatorWarning> 
 /// Returns a warning if spares are missing. A registry that has just started gives none, because it
 /// has not heard from the spares yet.
 pub(crate) fn spare_warning(state: &KernelState, now: Now) -> Option<OperatorWarning> {
-    let wanted = state.rules.spare_nodes;
+    let wanted = state.rules.spare_node_count;
     if wanted == 0 || state.membership.chain().is_none() || state.rules.is_recent(Now::ZERO, now) {
         return None;
     }
 
     let (ready, joining) = spare_reports::count(state, &state.liveness_verdicts(now), now);
-    let managed = state.fleet.runs_nodes();
+    let managed = state.managed_nodes.runs_nodes();
     let expected = if managed { ready + joining } else { ready };
     (expected < wanted).then_some(OperatorWarning::SparesMissing {
         ready,

@@ -35,9 +35,9 @@ pub(crate) struct BlockHolder<'a> {
 /// Returns the blocks that a heartbeat claims, up to [`HEAD`] unless the node is behind.
 pub(crate) fn claimed(state: &KernelState, beat: &Heartbeat) -> BlockRanges {
     let oldest = beat
-        .oldest_block
+        .oldest_held_block
         .max(state.membership.origin().first_block());
-    let held = BlockRanges::of(oldest, if beat.syncing { beat.height } else { HEAD });
+    let held = BlockRanges::of(oldest, if beat.is_syncing { beat.height } else { HEAD });
     held.without(&gaps(beat))
 }
 
@@ -62,12 +62,13 @@ pub(crate) fn holder<'a>(state: &KernelState, node: &'a Node, now: Now) -> Optio
     let (received_at, beat) = node.volatile.last_heartbeat.as_ref()?;
     let key = &node.record.public_key;
     let reports_conflict = beat
-        .unfit_reason
+        .unfit_to_vote_reason
         .as_ref()
         .is_some_and(|why| why.code == UNFIT_CONFLICT);
     let is_forked = reports_conflict || state.epoch_certificates.contradiction(key).is_some();
 
-    let is_reliable = now.saturating_sub(*received_at) < state.rules.timings.unhealthy_after
+    let is_reliable = now.saturating_sub(*received_at)
+        < state.rules.timings.unhealthy_after_silence
         && state.is_trusted(&node.record)
         && !(is_forked || beat.is_data_directory_lost || node.is_hung());
     is_reliable.then(|| BlockHolder {
@@ -123,7 +124,7 @@ pub(crate) fn unrepairable(state: &KernelState, now: Now) -> BlockRanges {
 /// Which running nodes hold which blocks at one moment, and which blocks the chain should have.
 #[derive(Clone, Debug)]
 pub(crate) struct BlockCensus<'a> {
-    state: &'a KernelState,
+    kernel_state: &'a KernelState,
     pub(crate) holders: Vec<BlockHolder<'a>>,
     /// The blocks that the chain is meant to keep.
     wanted_blocks: BlockRanges,
@@ -144,14 +145,14 @@ impl<'a> BlockCensus<'a> {
                 && node.volatile.last_heartbeat.is_none()
                 && state.is_trusted(&node.record)
         };
-        let awaits_heartbeats =
-            now < state.rules.timings.unhealthy_after && state.nodes.all().values().any(is_awaited);
+        let awaits_heartbeats = now < state.rules.timings.unhealthy_after_silence
+            && state.nodes.all().values().any(is_awaited);
         let holders = holders(state, now);
-        if awaits_heartbeats || holders.iter().all(|holder| holder.heartbeat.syncing) {
+        if awaits_heartbeats || holders.iter().all(|holder| holder.heartbeat.is_syncing) {
             return None;
         }
 
-        let at_head = || holders.iter().filter(|holder| !holder.heartbeat.syncing);
+        let at_head = || holders.iter().filter(|holder| !holder.heartbeat.is_syncing);
         let head = at_head().map(|holder| holder.heartbeat.height).max()?;
         let configured = at_head().map(|holder| floor::configured(state, holder.heartbeat));
         let lowest_configured = configured.min()?;
@@ -165,7 +166,7 @@ impl<'a> BlockCensus<'a> {
         });
 
         Some(Self {
-            state,
+            kernel_state: state,
             holders,
             wanted_blocks: BlockRanges::of(lowest, HEAD),
             fetchable_blocks: BlockRanges::of(lowest_configured, HEAD),
@@ -195,8 +196,10 @@ impl<'a> BlockCensus<'a> {
         let at_head = self
             .holders
             .iter()
-            .filter(|holder| !holder.heartbeat.syncing);
-        let oldest = at_head.map(|holder| holder.heartbeat.oldest_block).min();
+            .filter(|holder| !holder.heartbeat.is_syncing);
+        let oldest = at_head
+            .map(|holder| holder.heartbeat.oldest_held_block)
+            .min();
         self.wanted_blocks
             .without(&BlockRanges::of(oldest.unwrap_or_default(), HEAD))
     }
@@ -217,12 +220,12 @@ impl<'a> BlockCensus<'a> {
     pub(crate) fn under_replicated(&self) -> (BlockRanges, usize) {
         let is_lasting = |holder: &&BlockHolder<'_>| {
             holder.heartbeat.block_retention.is_some()
-                && !holder.heartbeat.syncing
+                && !holder.heartbeat.is_syncing
                 && holder.node.record.requested_departure.is_none()
-                && !full_copies::may_prune(self.state, holder.node)
+                && !full_copies::may_prune(self.kernel_state, holder.node)
         };
         let lasting: Vec<_> = self.holders.iter().filter(is_lasting).collect();
-        let needed = serving::copies_needed(self.state).min(lasting.len());
+        let needed = serving::copies_needed(self.kernel_state).min(lasting.len());
 
         let served = self.wanted_blocks.without(&self.unserved());
         let under_replicated = of(lasting.into_iter()).under_replicated(&served, needed);

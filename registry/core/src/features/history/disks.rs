@@ -211,8 +211,9 @@ pub(crate) fn disk_warnings(
 ) -> Vec<DiskWarning> {
     let has_recent_heartbeat = |node: &&Node| {
         let heartbeat = node.volatile.last_heartbeat.as_ref();
-        heartbeat
-            .is_some_and(|(at, _)| now.saturating_sub(*at) < state.rules.timings.unhealthy_after)
+        heartbeat.is_some_and(|(at, _)| {
+            now.saturating_sub(*at) < state.rules.timings.unhealthy_after_silence
+        })
     };
     let nodes: Vec<&Node> = state
         .nodes
@@ -250,7 +251,7 @@ fn nearly_full(state: &KernelState, nodes: &[&Node]) -> Option<DiskWarning> {
     let nearly_full_disks = nodes.iter().filter_map(|node| {
         let (_, heartbeat) = node.volatile.last_heartbeat.as_ref()?;
         let (free_bytes, total_bytes) =
-            free_and_total_bytes(&heartbeat.resources?, state.disk_limit(&node.record));
+            free_and_total_bytes(&heartbeat.resource_usage?, state.disk_limit(&node.record));
         let space = DiskSpace {
             free_bytes,
             total_bytes,

@@ -81,28 +81,31 @@ pub(crate) fn data_of(state: &KernelState, managed: &NodeId, now: Now, wall_ms: 
         && (voted || beat.is_none())
         && reported <= state.membership.origin().height();
     let removal_reason = state
-        .fleet
+        .managed_nodes
         .managed()
         .get(managed)
         .and_then(|instance| instance.record.removal_reason);
 
     KeptData {
         node: managed.clone(),
-        voted,
-        conflict: removal_reason == Some(RemovalReason::Conflict),
-        head: if is_head_unknown {
+        was_validator: voted,
+        contradicts_authority_record: removal_reason == Some(RemovalReason::Conflict),
+        head_height: if is_head_unknown {
             state.head(now)
         } else {
             reported
         },
         // Without a heartbeat, assume that the node holds every block.
-        oldest: beat.map(|(_, beat)| beat.oldest_block).unwrap_or_default(),
-        removed_ms: wall_ms,
-        key_destroyed: false,
-        archive: node.is_some_and(|node| node.record.is_archive_node && !node.has_lost_data()),
-        release: Release::None,
-        ordered: None,
-        disk: node.and_then(|node| node.volatile.disk_id),
+        oldest_held_height: beat
+            .map(|(_, beat)| beat.oldest_held_block)
+            .unwrap_or_default(),
+        removed_at_unix_ms: wall_ms,
+        is_key_destroyed: false,
+        was_archive_node: node
+            .is_some_and(|node| node.record.is_archive_node && !node.has_lost_data()),
+        operator_release_state: Release::None,
+        ordered_step: None,
+        file_system_id: node.and_then(|node| node.volatile.file_system_id),
     }
 }
 
@@ -122,14 +125,16 @@ fn living_validators(state: &KernelState, verdicts: &LivenessVerdicts) -> usize 
         .membership
         .chain()
         .into_iter()
-        .flat_map(|chain| chain.validators.members());
+        .flat_map(|chain| chain.validators_in_force.members());
     members.filter(|member| lives(&member.public_key)).count()
 }
 
 /// Returns whether too few validators are alive to form a quorum.
 fn lacks_quorum(state: &KernelState, verdicts: &LivenessVerdicts) -> bool {
     let chain = state.membership.chain();
-    chain.is_some_and(|chain| living_validators(state, verdicts) < chain.validators.quorum())
+    chain.is_some_and(|chain| {
+        living_validators(state, verdicts) < chain.validators_in_force.quorum()
+    })
 }
 
 /// Returns a reason to keep the data of every removed node: a lost quorum or a running recovery, an
@@ -157,10 +162,10 @@ fn reason_to_keep_all(
 /// Returns an open conflict: a removed or current node whose chain contradicts an epoch record.
 fn open_conflict(cluster: &Cluster) -> Option<RetentionReason> {
     let removed_nodes = cluster
-        .retention
+        .removed_node_data_retention
         .all()
         .values()
-        .filter(|kept| kept.stored.conflict)
+        .filter(|kept| kept.stored.contradicts_authority_record)
         .map(|kept| &kept.stored.node);
     let current_nodes = cluster
         .kernel
@@ -176,11 +181,13 @@ fn open_conflict(cluster: &Cluster) -> Option<RetentionReason> {
 /// Returns the running nodes that hold every block of a removed node, and will not prune them.
 fn lasting_holders_of<'a>(cluster: &'a Cluster, data: &KeptData, now: Now) -> Vec<&'a Node> {
     let state = &cluster.kernel;
-    let restoration = &cluster.restoration;
+    let restoration = &cluster.block_restoration;
 
     // Nobody has to fetch the genesis block.
-    let oldest = data.oldest.max(state.membership.origin().first_block());
-    let mut blocks = BlockRanges::of(oldest, data.head);
+    let oldest = data
+        .oldest_held_height
+        .max(state.membership.origin().first_block());
+    let mut blocks = BlockRanges::of(oldest, data.head_height);
 
     // Do not wait for copies of blocks whose loss was accepted, unless a reader has found them in
     // this data. No node will ever hold them.
@@ -195,7 +202,7 @@ fn lasting_holders_of<'a>(cluster: &'a Cluster, data: &KeptData, now: Now) -> Ve
         // The report of an unapproved node proves nothing, and the node may leave at any time.
         let lasts =
             state.may_validate(&holder.node.record) && !full_copies::may_prune(state, holder.node);
-        lasts && holder.heartbeat.height >= data.head && !holder.heartbeat.syncing
+        lasts && holder.heartbeat.height >= data.head_height && !holder.heartbeat.is_syncing
     };
     let holders = copies::holders(state, now);
     let lasting = copies::of(holders.iter().filter(counts));
@@ -209,13 +216,14 @@ fn holder_shortage(
     holders: &[&Node],
     needed: usize,
 ) -> Option<RetentionReason> {
-    if data.archive && !holders.iter().any(|node| node.record.is_archive_node) {
+    if data.was_archive_node && !holders.iter().any(|node| node.record.is_archive_node) {
         return Some(RetentionReason::LastArchive);
     }
 
     let have = holders.len();
-    let is_few =
-        data.head > state.membership.origin().height() && have < needed && !mutant!(HistoryErased);
+    let is_few = data.head_height > state.membership.origin().height()
+        && have < needed
+        && !mutant!(HistoryErased);
     is_few.then_some(RetentionReason::FewCopies { have, needed })
 }
 
@@ -247,7 +255,7 @@ fn next_to_evict<'a>(
     let seats = state
         .membership
         .chain()
-        .map_or(0, |chain| chain.validators.len());
+        .map_or(0, |chain| chain.validators_in_force.len());
 
     // Check for a conflict separately: during a recovery, `keep_all` names only the recovery.
     let is_urgent = living_validators(state, verdicts) < seats && open_conflict(cluster).is_none();
@@ -263,17 +271,22 @@ fn next_to_evict<'a>(
         let is_unneeded = keep_all.is_none() && few_copies(cluster, data, verdicts, now).is_none();
 
         // Data with a validator's key may be the survivor that a recovery needs.
-        let may_be_needed_survivor = data.voted && !data.key_destroyed && keep_all.is_some();
+        let may_be_needed_survivor =
+            data.was_validator && !data.is_key_destroyed && keep_all.is_some();
         let must_make_room = is_urgent
             && pressure == DiskPressure::NoRoom
             && !may_be_needed_survivor
             && (holder_shortage(state, data, &lasting_holders_of(cluster, data, now), 1).is_none()
                 || mutant!(LastCopyYields));
 
-        (is_unneeded || must_make_room).then_some((!is_unneeded, data.removed_ms, &data.node))
+        (is_unneeded || must_make_room).then_some((
+            !is_unneeded,
+            data.removed_at_unix_ms,
+            &data.node,
+        ))
     };
     cluster
-        .retention
+        .removed_node_data_retention
         .all()
         .values()
         .filter_map(rank)
@@ -287,7 +300,7 @@ pub(crate) fn kept_instances(
     verdicts: &LivenessVerdicts,
     now: Now,
 ) -> Vec<KeptInstance> {
-    if cluster.retention.all().is_empty() {
+    if cluster.removed_node_data_retention.all().is_empty() {
         return Vec::new();
     }
 
@@ -304,10 +317,10 @@ pub(crate) fn kept_instances(
             None
         } else if data.is_doomed() || has_expired || evicted_node == Some(&data.node) {
             Some(KeptStep::Erase)
-        } else if data.voted && !data.key_destroyed && keep_all.is_none() {
+        } else if data.was_validator && !data.is_key_destroyed && keep_all.is_none() {
             Some(KeptStep::DestroyKey)
         } else {
-            data.ordered
+            data.ordered_step
         };
         KeptInstance {
             label: data.node.clone(),
@@ -316,7 +329,7 @@ pub(crate) fn kept_instances(
         }
     };
     cluster
-        .retention
+        .removed_node_data_retention
         .all()
         .values()
         .map(with_due_step)
@@ -333,7 +346,7 @@ pub(crate) fn is_due(cluster: &Cluster, label: &NodeId, step: KeptStep, now: Now
 
 /// Returns the data that is kept, as `/status` shows it.
 pub(crate) fn kept_data_status(cluster: &Cluster, now: Now) -> Vec<RemovedNodeDataStatus> {
-    if cluster.retention.all().is_empty() {
+    if cluster.removed_node_data_retention.all().is_empty() {
         return Vec::new();
     }
 
@@ -346,14 +359,19 @@ pub(crate) fn kept_data_status(cluster: &Cluster, now: Now) -> Vec<RemovedNodeDa
         let retention_reason = keep_all
             .clone()
             .or_else(|| few_copies(cluster, data, &verdicts, now))
-            .filter(|_| data.ordered != Some(KeptStep::Erase));
+            .filter(|_| data.ordered_step != Some(KeptStep::Erase));
         RemovedNodeDataStatus {
             node: data.node.clone(),
-            retained_until: rfc3339(data.removed_ms + lifetime.as_millis() as u64),
+            retained_until: rfc3339(data.removed_at_unix_ms + lifetime.as_millis() as u64),
             retention_reason: retention_reason.as_ref().map(Into::into),
         }
     };
-    cluster.retention.all().values().map(shown).collect()
+    cluster
+        .removed_node_data_retention
+        .all()
+        .values()
+        .map(shown)
+        .collect()
 }
 
 /// Returns the record of a removed node's data, marked as released by an operator.
@@ -366,7 +384,7 @@ pub(crate) fn release(
     force: bool,
     now: Now,
 ) -> Result<KeptData, CallError> {
-    let Some(kept) = cluster.retention.all().get(node) else {
+    let Some(kept) = cluster.removed_node_data_retention.all().get(node) else {
         return Err(CallRefusal::NothingKept { node: node.clone() }.into());
     };
 
@@ -381,13 +399,13 @@ pub(crate) fn release(
         return Err(CallRefusal::DataNeeded { node, why }.into());
     }
 
-    let release = if force || kept.stored.conflict {
+    let release = if force || kept.stored.contradicts_authority_record {
         Release::Forced
     } else {
         Release::Time
     };
     Ok(KeptData {
-        release,
+        operator_release_state: release,
         ..kept.stored.clone()
     })
 }
@@ -412,11 +430,13 @@ pub(crate) fn dispose(
     step: KeptStep,
     out: &mut EffectCollector,
 ) -> Option<RuntimeCommand> {
-    if !is_due(cluster, &label, step, out.input_time.now) {
+    if !is_due(cluster, &label, step, out.input_time.monotonic_now) {
         return None;
     }
 
-    cluster.retention.order(&label, Some(step), out);
+    cluster
+        .removed_node_data_retention
+        .order(&label, Some(step), out);
     Some(match step {
         KeptStep::DestroyKey => RuntimeCommand::DestroyKey(label),
         KeptStep::Erase => RuntimeCommand::Erase(label),
@@ -426,15 +446,18 @@ pub(crate) fn dispose(
 /// Keeps the data of an instance that the runtime has removed. Data that is already kept stays as
 /// it is, so that a repeated removal does not undo what was decided about it.
 pub(crate) fn keep(cluster: &mut Cluster, label: &NodeId, out: &mut EffectCollector) {
-    if !cluster.retention.all().contains_key(label)
-        && cluster.kernel.fleet.managed().contains_key(label)
+    if !cluster
+        .removed_node_data_retention
+        .all()
+        .contains_key(label)
+        && cluster.kernel.managed_nodes.managed().contains_key(label)
     {
         let data = data_of(
             &cluster.kernel,
             label,
-            out.input_time.now,
+            out.input_time.monotonic_now,
             out.input_time.wall_ms,
         );
-        cluster.retention.keep(data, out);
+        cluster.removed_node_data_retention.keep(data, out);
     }
 }

@@ -61,7 +61,7 @@ pub(crate) fn configured(state: &KernelState, beat: &Heartbeat) -> Height {
         Some(_) => first,
         None => beat
             .configured_oldest_block
-            .unwrap_or(beat.oldest_block)
+            .unwrap_or(beat.oldest_held_block)
             .max(first),
     }
 }
@@ -95,7 +95,7 @@ fn is_gone(state: &KernelState, key: &PublicKey) -> bool {
     state.nodes.by_key(key).is_none_or(|node| {
         let record = &node.record;
         record.superseded_by.is_some()
-            || record.approval == SeatApproval::Revoked
+            || record.seat_approval == SeatApproval::Revoked
             || record.requested_departure == Some(DepartureKind::Delete)
     })
 }
@@ -115,12 +115,12 @@ impl HistoryFloorState {
     ) -> Self {
         let stored = stored.unwrap_or_else(|| {
             let claims_all = |record: &&NodeRecord| {
-                (record.keeps_all_blocks || record.is_archive_node)
+                (record.is_designated_full_history_node || record.is_archive_node)
                     && record.requested_departure != Some(DepartureKind::Delete)
             };
             let full_nodes = records.filter(claims_all);
             StoredFloor {
-                depths: full_nodes
+                history_depth_by_node: full_nodes
                     .map(|record| (record.public_key, Depth::All))
                     .collect(),
                 is_loss_presumed: false,
@@ -132,7 +132,8 @@ impl HistoryFloorState {
 
     /// Returns the floor, without regard to an accepted loss; `None` until a node has reported.
     pub(crate) fn of_chain(&self, first: Height) -> Option<HistoryFloor> {
-        let history_blocks = match assured_depth(*self.stored.depths.values().max()?) {
+        let history_blocks = match assured_depth(*self.stored.history_depth_by_node.values().max()?)
+        {
             Depth::All => None,
             Depth::Blocks(blocks) => Some(blocks),
         };
@@ -145,7 +146,7 @@ impl HistoryFloorState {
 
     /// Returns the depth that a node last reported.
     pub(crate) fn depth_of(&self, key: &PublicKey) -> Option<Depth> {
-        self.stored.depths.get(key).copied()
+        self.stored.history_depth_by_node.get(key).copied()
     }
 
     /// See [`StoredFloor::is_loss_presumed`].
@@ -165,10 +166,11 @@ impl HistoryFloorState {
         out: &mut EffectCollector,
     ) {
         let node = state.nodes.by_key(key).filter(|_| !is_gone(state, key));
-        let holder = node.and_then(|node| copies::holder(state, node, out.input_time.now));
+        let holder =
+            node.and_then(|node| copies::holder(state, node, out.input_time.monotonic_now));
         let Some(BlockHolder {
             heartbeat: beat, ..
-        }) = holder.filter(|holder| !holder.heartbeat.syncing)
+        }) = holder.filter(|holder| !holder.heartbeat.is_syncing)
         else {
             return;
         };
@@ -187,7 +189,7 @@ impl HistoryFloorState {
         let is_depth_unchanged = stored_depth == Some(depth);
         let replaces_a_node = self
             .stored
-            .depths
+            .history_depth_by_node
             .iter()
             .any(|(other, other_depth)| is_replaced(other, *other_depth));
         if is_depth_unchanged && !replaces_a_node {
@@ -195,9 +197,9 @@ impl HistoryFloorState {
         }
 
         self.change(out, |stored| {
-            stored.depths.insert(*key, depth);
+            stored.history_depth_by_node.insert(*key, depth);
             stored
-                .depths
+                .history_depth_by_node
                 .retain(|other, other_depth| !is_replaced(other, *other_depth));
         });
     }
@@ -210,7 +212,9 @@ impl HistoryFloorState {
         out: &mut EffectCollector,
     ) {
         self.change(out, |stored| {
-            stored.depths.retain(|key, _| !is_released(key));
+            stored
+                .history_depth_by_node
+                .retain(|key, _| !is_released(key));
         });
     }
 
@@ -233,7 +237,7 @@ impl HistoryFloorState {
 /// store does.
 pub(crate) fn shown(cluster: &Cluster) -> Option<HistoryFloor> {
     let first = cluster.kernel.membership.origin().first_block();
-    let given_up = cluster.restoration.accepted().range_containing(first);
+    let given_up = cluster.block_restoration.accepted().range_containing(first);
     let oldest = given_up.map_or(first, |blocks| Height(blocks.end().saturating_add(1)));
 
     cluster.history_floor.of_chain(oldest)

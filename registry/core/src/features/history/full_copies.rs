@@ -43,10 +43,10 @@ pub(crate) fn wanted(state: &KernelState) -> usize {
     let quorum = state
         .membership
         .chain()
-        .map(|chain| chain.validators.quorum());
+        .map(|chain| chain.validators_in_force.quorum());
     let wanted = state
         .rules
-        .full_history_nodes
+        .full_history_node_count
         .or(quorum)
         .unwrap_or_default();
     wanted.max(serving::copies_needed(state))
@@ -72,7 +72,7 @@ pub(crate) fn may_prune(state: &KernelState, node: &Node) -> bool {
 pub(crate) fn stays(state: &KernelState, node: &Node) -> bool {
     let record = &node.record;
     let managed = state
-        .fleet
+        .managed_nodes
         .managed_of(record)
         .map(|managed| &managed.record);
     let is_removable =
@@ -85,7 +85,7 @@ pub(crate) fn stays(state: &KernelState, node: &Node) -> bool {
         .map(|(_, heartbeat)| heartbeat);
     let can_keep_blocks = |heartbeat: &Heartbeat| {
         heartbeat.block_retention.is_some()
-            && heartbeat.unfit_reason.is_none()
+            && heartbeat.unfit_to_vote_reason.is_none()
             && !heartbeat.is_data_directory_lost
     };
 
@@ -97,7 +97,7 @@ pub(crate) fn stays(state: &KernelState, node: &Node) -> bool {
 }
 
 fn is_designated(node: &Node) -> bool {
-    node.record.keeps_all_blocks
+    node.record.is_designated_full_history_node
         || node
             .history()
             .is_some_and(|history| history.keeps_every_block)
@@ -114,7 +114,8 @@ pub(crate) fn is_first_block_held(state: &KernelState) -> bool {
     state.nodes.all().values().any(|node| {
         let heartbeat = node.volatile.last_heartbeat.as_ref();
         let holds = heartbeat.is_some_and(|(_, heartbeat)| {
-            origin.is_history_complete(heartbeat.oldest_block) && heartbeat.height > origin.height()
+            origin.is_history_complete(heartbeat.oldest_held_block)
+                && heartbeat.height > origin.height()
         });
         holds && state.is_trusted(&node.record)
     })
@@ -128,7 +129,7 @@ fn has_room(state: &KernelState, node: &Node, heartbeat: &Heartbeat, now: Now) -
     let backfills = !state
         .membership
         .origin()
-        .is_history_complete(heartbeat.oldest_block);
+        .is_history_complete(heartbeat.oldest_held_block);
     let is_comparable = |copy: &&Node| {
         (!copy.record.is_archive_node || backfills) && state.is_trusted(&copy.record)
     };
@@ -139,7 +140,7 @@ fn has_room(state: &KernelState, node: &Node, heartbeat: &Heartbeat, now: Now) -
         return true;
     }
 
-    match heartbeat.resources {
+    match heartbeat.resource_usage {
         Some(resources) => {
             // Some file systems report no size at all.
             let is_size_unknown = resources.disk_total_bytes == 0;
@@ -151,7 +152,7 @@ fn has_room(state: &KernelState, node: &Node, heartbeat: &Heartbeat, now: Now) -
         // The first heartbeats of a process have no sizes yet, so wait a while for them.
         None => {
             let since = node.volatile.caught_up_since;
-            since.is_some_and(|since| now >= since + state.rules.timings.unhealthy_after)
+            since.is_some_and(|since| now >= since + state.rules.timings.unhealthy_after_silence)
         }
     }
 }
@@ -177,7 +178,7 @@ pub(crate) fn next_designee(
             state.membership.has_named(key) && !state.membership.has_or_gets_seat(key);
         let is_down = is_in_state(verdicts, node, NodeState::Failed)
             || is_in_state(verdicts, node, NodeState::Stopped);
-        silent.min(at.now) < ABSENCE_TIMEOUT && !(is_replaced && is_down)
+        silent.min(at.monotonic_now) < ABSENCE_TIMEOUT && !(is_replaced && is_down)
     };
     let zones_of_copies: Vec<_> = staying()
         .filter(|node| is_designated(node))
@@ -197,7 +198,7 @@ pub(crate) fn next_designee(
         let is_eligible = !is_designated(node)
             && is_in_state(verdicts, node, NodeState::Healthy)
             && (has_seat || !has_budget)
-            && has_room(state, node, heartbeat, at.now);
+            && has_room(state, node, heartbeat, at.monotonic_now);
 
         let zone = state.zone_of(&node.record);
         let copies_in_zone = zones_of_copies
@@ -205,13 +206,13 @@ pub(crate) fn next_designee(
             .filter(|other| **other == zone)
             .count();
         let disk_gib = heartbeat
-            .resources
+            .resource_usage
             .map(|resources| resources.disk_total_bytes >> 30);
         is_eligible.then_some((
             has_budget,
             copies_in_zone,
             Reverse(disk_gib),
-            heartbeat.oldest_block,
+            heartbeat.oldest_held_block,
             node.record.node_number,
         ))
     };
@@ -227,12 +228,12 @@ pub(crate) fn complete<'a>(
     let epoch = state
         .membership
         .chain()
-        .map(|chain| chain.validators.epoch());
+        .map(|chain| chain.validators_in_force.epoch());
     let promised = |node: &'a Node| {
         let (_, heartbeat) = node.volatile.last_heartbeat.as_ref()?;
         let history = heartbeat.block_retention?;
         let is_promised = history.keeps_every_block
-            || (node.record.keeps_all_blocks && mutant!(PromiseNotAwaited));
+            || (node.record.is_designated_full_history_node && mutant!(PromiseNotAwaited));
         let counts = is_promised
             && !history.has_damaged_blocks
             // After a forced recovery, a node of an earlier epoch may hold other blocks.

@@ -60,11 +60,11 @@ pub(crate) fn review(
     };
     update_node_record(state, &label, out);
 
-    let now = out.input_time.now;
+    let now = out.input_time.monotonic_now;
     if !full_copies::are_needed(state)
         || state.recovery_in_progress.is_some()
         || state.store_provenance.is_unconfirmed()
-        || state.fleet.is_shut_down()
+        || state.managed_nodes.is_shut_down()
         || fences::fence(state, recovery, now).is_some()
     {
         return;
@@ -82,7 +82,7 @@ pub(crate) fn review(
         && let Some(node) = full_copies::next_designee(state, &verdicts, out.input_time)
     {
         let record = NodeRecord {
-            keeps_all_blocks: true,
+            is_designated_full_history_node: true,
             ..state.nodes.all()[&node].record.clone()
         };
         state.nodes.put(record, out);
@@ -95,7 +95,7 @@ pub(crate) fn review(
         return;
     };
     let directive = match history.data_size_budget {
-        _ if node.record.keeps_all_blocks => Some(Directive::KeepHistory),
+        _ if node.record.is_designated_full_history_node => Some(Directive::KeepHistory),
         Some(budget) if budget.excess_bytes() > 0 => full_copies::permit(state, &verdicts, now),
         _ => None,
     };
@@ -112,7 +112,7 @@ pub(crate) fn review(
 fn update_node_record(state: &mut KernelState, label: &NodeId, out: &mut EffectCollector) {
     let node = &state.nodes.all()[label];
     let stored = &node.record;
-    let is_new_promise = !stored.keeps_all_blocks
+    let is_new_promise = !stored.is_designated_full_history_node
         && node
             .history()
             .is_some_and(|history| history.keeps_every_block);
@@ -131,7 +131,8 @@ fn update_node_record(state: &mut KernelState, label: &NodeId, out: &mut EffectC
     let has_changed = is_new_promise || is_new_size || is_new_growth;
     if has_changed && state.is_trusted(stored) {
         let record = NodeRecord {
-            keeps_all_blocks: stored.keeps_all_blocks || is_new_promise,
+            is_designated_full_history_node: stored.is_designated_full_history_node
+                || is_new_promise,
             full_history_data_bytes: full_copy_bytes,
             disk_growth: growth,
             ..stored.clone()

@@ -54,16 +54,16 @@ struct StoppedNodeDisk {
     /// The blocks that a reader last found in the data.
     found_blocks: Option<BlockRanges>,
     /// While a reader is wanted: the time since which it has made no offer.
-    offer_awaited_since: Option<Now>,
+    reader_offer_awaited_since: Option<Now>,
     /// When the last reader failed, and why.
-    last_failure: Option<(Now, Notice)>,
+    last_reader_failure: Option<(Now, Notice)>,
 }
 
 impl StoppedNodeDisk {
     /// Records that the reader has failed, and stops waiting for its offer.
     fn record_failure(&mut self, fault: Notice, now: Now) {
-        self.offer_awaited_since = None;
-        self.last_failure = Some((now, fault));
+        self.reader_offer_awaited_since = None;
+        self.last_reader_failure = Some((now, fault));
     }
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct BlockRestoration {
     last_offer_by_reader: BTreeMap<ProcessId, (Now, OldBlocksOffer)>,
     stopped_node_disks: BTreeMap<NodeId, StoppedNodeDisk>,
     /// For each node that lacks old blocks: how many it lacks, and when that number last fell.
-    backfill_progress: BTreeMap<PublicKey, (u64, Now)>,
+    lacking_block_count_since: BTreeMap<PublicKey, (u64, Now)>,
     /// When a reader last offered blocks that it had not offered before, or was busy reading.
     last_new_offer_at: Now,
 }
@@ -108,13 +108,21 @@ impl BlockRestoration {
 
     /// Returns why the data of a node could not be read lately.
     pub(crate) fn failure(&self, node: &NodeId) -> Option<&Notice> {
-        let (_, fault) = self.stopped_node_disks.get(node)?.last_failure.as_ref()?;
+        let (_, fault) = self
+            .stopped_node_disks
+            .get(node)?
+            .last_reader_failure
+            .as_ref()?;
         Some(fault)
     }
 
     /// Returns whether some node has recently added old blocks, or has only just started to.
     pub(crate) fn is_progressing(&self, now: Now) -> bool {
-        let latest = self.backfill_progress.values().map(|(_, at)| *at).max();
+        let latest = self
+            .lacking_block_count_since
+            .values()
+            .map(|(_, at)| *at)
+            .max();
         latest.is_some_and(|at| now < at + STALL_TIMEOUT)
     }
 
@@ -146,14 +154,14 @@ impl BlockRestoration {
             .unwrap_or_default()
             .max(state.membership.origin().first_block());
         let lacking = heartbeat
-            .oldest_block
+            .oldest_held_block
             .0
             .saturating_sub(floor.0)
             .saturating_add(heartbeat.damaged_block_ranges.count());
 
-        let last_progress_at = match self.backfill_progress.remove(&key) {
+        let last_progress_at = match self.lacking_block_count_since.remove(&key) {
             Some((lacked_before, progress_at))
-                if lacking >= lacked_before && !heartbeat.syncing =>
+                if lacking >= lacked_before && !heartbeat.is_syncing =>
             {
                 progress_at
             }
@@ -164,11 +172,11 @@ impl BlockRestoration {
         let wants_old_blocks =
             heartbeat.configured_oldest_block.is_some() || heartbeat.catch_up_progress.is_some();
         if lacking > 0 && wants_old_blocks {
-            self.backfill_progress
+            self.lacking_block_count_since
                 .insert(key, (lacking, last_progress_at));
         }
 
-        self.backfill_progress
+        self.lacking_block_count_since
             .retain(|key, _| state.nodes.by_key(key).is_some());
     }
 
@@ -196,21 +204,25 @@ pub(crate) struct RestorationOutlook {
 fn nodes_with_idle_data(cluster: &Cluster) -> Vec<NodeId> {
     let state = &cluster.kernel;
     let kept = cluster
-        .retention
+        .removed_node_data_retention
         .all()
         .values()
         .map(|kept| &kept.stored)
         .filter(|data| !data.is_doomed())
         .map(|data| &data.node);
-    let stopped = state.fleet.managed().iter().filter(|(label, managed)| {
-        let has_seat = state
-            .nodes
-            .node_run_by(label)
-            .is_some_and(|node| state.membership.has_or_gets_seat(&node.record.public_key));
-        // Take only nodes that were stopped on purpose. The others are about to be started again,
-        // and a reader could keep their volume attached to another machine.
-        managed.record.deliberate_stop.is_some() && !managed.is_running() && !has_seat
-    });
+    let stopped = state
+        .managed_nodes
+        .managed()
+        .iter()
+        .filter(|(label, managed)| {
+            let has_seat = state
+                .nodes
+                .node_run_by(label)
+                .is_some_and(|node| state.membership.has_or_gets_seat(&node.record.public_key));
+            // Take only nodes that were stopped on purpose. The others are about to be started again,
+            // and a reader could keep their volume attached to another machine.
+            managed.record.deliberate_stop.is_some() && !managed.is_running() && !has_seat
+        });
 
     let mut nodes: Vec<NodeId> = kept
         .chain(stopped.map(|(label, _)| label))
@@ -228,7 +240,7 @@ pub(crate) fn outlook(cluster: &Cluster, census: &BlockCensus<'_>, now: Now) -> 
         return RestorationOutlook::default();
     }
 
-    let restoration = &cluster.restoration;
+    let restoration = &cluster.block_restoration;
     let mut disks = nodes_with_idle_data(cluster);
     disks.retain(|node| restoration.failure(node).is_none());
 
@@ -269,12 +281,12 @@ pub(crate) fn outlook(cluster: &Cluster, census: &BlockCensus<'_>, now: Now) -> 
 pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
     let idle = nodes_with_idle_data(cluster);
     cluster
-        .restoration
+        .block_restoration
         .stopped_node_disks
         .retain(|node, _| idle.contains(node));
-    for disk in cluster.restoration.stopped_node_disks.values_mut() {
+    for disk in cluster.block_restoration.stopped_node_disks.values_mut() {
         let has_timed_out = disk
-            .offer_awaited_since
+            .reader_offer_awaited_since
             .is_some_and(|since| now >= since + READER_START_TIMEOUT);
         if has_timed_out {
             let fault = Notice::new("reader_silent", "its reader has not called the registry");
@@ -294,12 +306,12 @@ pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
     let is_retry_due = |disk: &StoppedNodeDisk| {
         !awaited.is_empty()
             && disk
-                .last_failure
+                .last_reader_failure
                 .as_ref()
                 .is_some_and(|(failed_at, _)| now >= *failed_at + UNREADABLE_TTL)
     };
     let node_to_retry = cluster
-        .restoration
+        .block_restoration
         .stopped_node_disks
         .iter()
         .find(|(_, disk)| is_retry_due(disk))
@@ -321,15 +333,15 @@ pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
     // Start the timeout of each newly wanted reader, and clear it for readers that are not wanted.
     for node in &wanted {
         cluster
-            .restoration
+            .block_restoration
             .stopped_node_disks
             .entry(node.clone())
             .or_default();
     }
-    for (node, disk) in &mut cluster.restoration.stopped_node_disks {
-        disk.offer_awaited_since = wanted
+    for (node, disk) in &mut cluster.block_restoration.stopped_node_disks {
+        disk.reader_offer_awaited_since = wanted
             .contains(node)
-            .then(|| disk.offer_awaited_since.unwrap_or(now));
+            .then(|| disk.reader_offer_awaited_since.unwrap_or(now));
     }
     wanted
 }
@@ -337,7 +349,7 @@ pub(crate) fn wanted_readers(cluster: &mut Cluster, now: Now) -> Vec<NodeId> {
 /// Returns whether some blocks are missing, and no reader offers any.
 pub(crate) fn lacks_reader(cluster: &Cluster, now: Now) -> bool {
     let state = &cluster.kernel;
-    let restoration = &cluster.restoration;
+    let restoration = &cluster.block_restoration;
     let verdicts = state.liveness_verdicts(now);
     let missing = BlockCensus::of(cluster, &verdicts, now)
         .map(|census| census.awaited())
@@ -356,7 +368,7 @@ pub(crate) fn offer(
     is_managed: bool,
     now: Now,
 ) -> Option<OldBlocksOfferResponse> {
-    let restoration = &mut cluster.restoration;
+    let restoration = &mut cluster.block_restoration;
 
     // Only the runtime knows whose data a reader has, so ignore the claim of any other reader.
     let node = offer.data_source_node.clone().filter(|_| is_managed);
@@ -366,15 +378,15 @@ pub(crate) fn offer(
     let is_wanted = !is_managed
         || disk
             .as_ref()
-            .is_some_and(|disk| disk.offer_awaited_since.is_some());
+            .is_some_and(|disk| disk.reader_offer_awaited_since.is_some());
 
     offer.offered_blocks = offer
         .offered_blocks
         .map(|blocks| blocks.coarsened(MAX_OFFER_RANGES));
     if let (Some(disk), Some(blocks)) = (disk, &offer.offered_blocks) {
         disk.found_blocks = Some(blocks.clone());
-        disk.last_failure = None;
-        disk.offer_awaited_since = disk.offer_awaited_since.map(|_| now);
+        disk.last_reader_failure = None;
+        disk.reader_offer_awaited_since = disk.reader_offer_awaited_since.map(|_| now);
     }
 
     let state = &cluster.kernel;
@@ -390,7 +402,7 @@ pub(crate) fn offer(
         BlockRanges::default()
     };
 
-    let restoration = &mut cluster.restoration;
+    let restoration = &mut cluster.block_restoration;
     restoration
         .last_offer_by_reader
         .retain(|_, (at, _)| now < *at + OFFER_TTL);
@@ -416,7 +428,7 @@ pub(crate) fn offer(
     Some(OldBlocksOfferResponse {
         genesis_hash: state.membership.chain()?.genesis_document.hash(),
         genesis_height: state.membership.origin(),
-        missing_blocks: missing,
+        blocks_no_node_holds: missing,
         relayed_block_request: None,
     })
 }
@@ -424,8 +436,11 @@ pub(crate) fn offer(
 /// Returns the blocks that the archiver last reported the archive to have.
 pub(crate) fn archived(cluster: &Cluster, now: Now) -> BlockRanges {
     let archive = cluster.archive_lag.shown(now);
-    let bounds =
-        archive.and_then(|archive| archive.oldest_block.zip(archive.newest_restorable_height));
+    let bounds = archive.and_then(|archive| {
+        archive
+            .oldest_restorable_height
+            .zip(archive.newest_restorable_height)
+    });
     bounds.map_or_else(BlockRanges::default, |(oldest, newest)| {
         BlockRanges::of(oldest, newest)
     })
@@ -464,31 +479,33 @@ fn update_accepted_loss(cluster: &mut Cluster, key: &PublicKey, out: &mut Effect
         return;
     };
     let claimed = copies::claimed(state, heartbeat);
-    let mut accepted = cluster.restoration.accepted_loss.clone();
+    let mut accepted = cluster.block_restoration.accepted_loss.clone();
 
     // No restore plan says which blocks survived this restart. Presume that its validators started
     // with all of them, and that the rest is lost unless another node or the archive holds it.
-    if let Some(restart) = restart_epoch_of(state, key, heartbeat, accepted.restart) {
+    if let Some(restart) =
+        restart_epoch_of(state, key, heartbeat, accepted.last_included_restore_epoch)
+    {
         let chain = BlockRanges::of(state.membership.origin().first_block(), HEAD);
-        let absent = chain.without(&BlockRanges::of(heartbeat.oldest_block, HEAD));
+        let absent = chain.without(&BlockRanges::of(heartbeat.oldest_held_block, HEAD));
         accepted = AcceptedLoss {
             blocks: accepted
                 .blocks
                 .union(&absent)
                 .union(&heartbeat.damaged_block_ranges),
-            restart,
+            last_included_restore_epoch: restart,
         };
         cluster.history_floor.set_loss_presumed(true, out);
     }
     if cluster.history_floor.is_loss_presumed() {
         accepted.blocks = accepted
             .blocks
-            .without(&archived(cluster, out.input_time.now));
+            .without(&archived(cluster, out.input_time.monotonic_now));
     }
 
     // Blocks that have returned leave the accepted loss, so that losing them again is reported.
     accepted.blocks = accepted.blocks.without(&claimed);
-    cluster.restoration.accept(accepted, out);
+    cluster.block_restoration.accept(accepted, out);
 }
 
 /// Acts on a node's heartbeat. Returns the offers for that node, with offers from the data of
@@ -499,7 +516,7 @@ pub(crate) fn heard(
     out: &mut EffectCollector,
 ) -> Vec<OldBlocksOffer> {
     let state = &cluster.kernel;
-    let now = out.input_time.now;
+    let now = out.input_time.monotonic_now;
     let node = state
         .nodes
         .by_key(key)
@@ -510,14 +527,14 @@ pub(crate) fn heard(
 
     cluster.history_floor.heard(state, key, out);
     cluster
-        .restoration
+        .block_restoration
         .note_backfill(state, *key, heartbeat, now);
-    if !heartbeat.syncing {
+    if !heartbeat.is_syncing {
         update_accepted_loss(cluster, key, out);
     }
 
     let mut offers: Vec<_> = cluster
-        .restoration
+        .block_restoration
         .offers(now)
         .filter(|offer| offer.offered_blocks.is_some())
         .cloned()
@@ -535,7 +552,7 @@ pub(crate) fn accept_loss(
     blocks: &BlockRanges,
     out: &mut EffectCollector,
 ) -> Result<Notice, CallRefusal> {
-    let now = out.input_time.now;
+    let now = out.input_time.monotonic_now;
     let verdicts = cluster.kernel.liveness_verdicts(now);
     let census = BlockCensus::of(cluster, &verdicts, now).ok_or(CallRefusal::NothingMissing)?;
     let blocks = census.unserved().intersection(blocks);
@@ -544,8 +561,8 @@ pub(crate) fn accept_loss(
     }
 
     let accepted = AcceptedLoss {
-        blocks: cluster.restoration.accepted().union(&blocks),
-        ..cluster.restoration.accepted_loss
+        blocks: cluster.block_restoration.accepted().union(&blocks),
+        ..cluster.block_restoration.accepted_loss
     };
 
     // The nodes that kept these blocks are given up with them. Otherwise each block that the others
@@ -560,7 +577,7 @@ pub(crate) fn accept_loss(
         .collect();
 
     cluster.history_floor.set_loss_presumed(false, out);
-    cluster.restoration.accept(accepted, out);
+    cluster.block_restoration.accept(accepted, out);
     if gives_up_nodes {
         cluster
             .history_floor

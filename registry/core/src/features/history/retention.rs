@@ -24,7 +24,7 @@ pub struct DataRetention {
     retained_by_node: BTreeMap<NodeId, RetainedEntry>,
     /// Steps that earlier registry processes ordered. Their calls may still reach the runtime, so
     /// these orders cannot be withdrawn.
-    inherited_steps: BTreeMap<NodeId, KeptStep>,
+    steps_ordered_by_earlier_runs: BTreeMap<NodeId, KeptStep>,
     keep_replaced_data_for: Duration,
     last_erased_at: Option<Now>,
 }
@@ -37,32 +37,33 @@ impl DataRetention {
     ) -> Self {
         let mut retention = Self {
             retained_by_node: BTreeMap::new(),
-            inherited_steps: BTreeMap::new(),
+            steps_ordered_by_earlier_runs: BTreeMap::new(),
             keep_replaced_data_for: keep_replaced,
             last_erased_at: None,
         };
         let at = ClockReadings {
-            now: Now::ZERO,
+            monotonic_now: Now::ZERO,
             wall_ms,
         };
 
         for data in kept {
-            let ordered = data.ordered.map(|step| (data.node.clone(), step));
-            retention.inherited_steps.extend(ordered);
+            let ordered = data.ordered_step.map(|step| (data.node.clone(), step));
+            retention.steps_ordered_by_earlier_runs.extend(ordered);
             retention.insert(data, at);
         }
         retention
     }
 
     fn insert(&mut self, data: KeptData, at: ClockReadings) {
-        let since_removal = Duration::from_millis(at.wall_ms.saturating_sub(data.removed_ms));
+        let since_removal =
+            Duration::from_millis(at.wall_ms.saturating_sub(data.removed_at_unix_ms));
         let lifetime = data.lifetime(self.keep_replaced_data_for);
-        let until = at.now + lifetime.saturating_sub(since_removal);
+        let until = at.monotonic_now + lifetime.saturating_sub(since_removal);
 
         let kept = RetainedEntry {
             stored: data,
             keep_until: until,
-            retry_at: at.now,
+            retry_at: at.monotonic_now,
         };
         self.retained_by_node.insert(kept.stored.node.clone(), kept);
     }
@@ -89,10 +90,10 @@ impl DataRetention {
         out: &mut EffectCollector,
     ) {
         if let Some(kept) = self.retained_by_node.get_mut(node)
-            && kept.stored.ordered != step
+            && kept.stored.ordered_step != step
             && !mutant!(ErasureNotStored)
         {
-            kept.stored.ordered = step;
+            kept.stored.ordered_step = step;
             out.persist(StoreWrite::RetainedData(kept.stored.clone()));
         }
     }
@@ -102,11 +103,11 @@ impl DataRetention {
             return;
         };
         let data = KeptData {
-            key_destroyed: true,
-            ordered: None,
+            is_key_destroyed: true,
+            ordered_step: None,
             ..kept.stored.clone()
         };
-        self.inherited_steps.remove(node);
+        self.steps_ordered_by_earlier_runs.remove(node);
         self.keep(data, out);
         out.event(&ClusterEvent::Data(KeptDataEvent::KeyDestroyed {
             node: node.clone(),
@@ -117,11 +118,11 @@ impl DataRetention {
         let Some(kept) = self.retained_by_node.remove(node) else {
             return;
         };
-        self.inherited_steps.remove(node);
-        self.last_erased_at = Some(out.input_time.now);
+        self.steps_ordered_by_earlier_runs.remove(node);
+        self.last_erased_at = Some(out.input_time.monotonic_now);
 
         out.persist(StoreWrite::DataErased(node.clone()));
-        if kept.stored.voted {
+        if kept.stored.was_validator {
             out.event(&ClusterEvent::Data(KeptDataEvent::DataRemoved {
                 node: node.clone(),
             }));
@@ -132,9 +133,13 @@ impl DataRetention {
     /// machine may be unreachable for days, and its data may be needed by then.
     pub(crate) fn postpone(&mut self, node: &NodeId, out: &mut EffectCollector) {
         if let Some(kept) = self.retained_by_node.get_mut(node) {
-            kept.retry_at = out.input_time.now + STEP_RETRY_DELAY;
+            kept.retry_at = out.input_time.monotonic_now + STEP_RETRY_DELAY;
         }
-        self.order(node, self.inherited_steps.get(node).copied(), out);
+        self.order(
+            node,
+            self.steps_ordered_by_earlier_runs.get(node).copied(),
+            out,
+        );
     }
 }
 

@@ -33,7 +33,7 @@ pub(crate) fn pressure(cluster: &Cluster, data: &KeptData, now: Now) -> DiskPres
 
     // Only a runtime that keeps all nodes on one disk reports `no_space`.
     if state
-        .fleet
+        .managed_nodes
         .preflight_fault()
         .is_some_and(|fault| fault.code == "no_space")
     {
@@ -47,7 +47,7 @@ pub(crate) fn pressure(cluster: &Cluster, data: &KeptData, now: Now) -> DiskPres
         let Some((received_at, beat)) = &holder.node.volatile.last_heartbeat else {
             continue;
         };
-        let Some(resources) = beat.resources else {
+        let Some(resources) = beat.resource_usage else {
             continue;
         };
         let NodeResourceUsage {
@@ -63,12 +63,12 @@ pub(crate) fn pressure(cluster: &Cluster, data: &KeptData, now: Now) -> DiskPres
         }
 
         // Without disk IDs, assume that the managed nodes of a local runtime share one disk.
-        let is_same_disk = match data.disk.filter(|_| disk_id != 0) {
+        let is_same_disk = match data.file_system_id.filter(|_| disk_id != 0) {
             Some(disk) => disk == disk_id,
             None => is_local && holder.node.record.instance_label.is_some(),
         };
         let is_current = cluster
-            .retention
+            .removed_node_data_retention
             .last_erased()
             .is_none_or(|erased_at| *received_at >= erased_at + REPORT_LAG);
         // Some file systems report no size at all.

@@ -20,7 +20,10 @@ const MIN_COPIES: usize = 2;
 /// Returns how many other living nodes must hold the blocks of a node before the node is stopped or
 /// its data is erased.
 pub(crate) fn copies_needed(state: &KernelState) -> usize {
-    let set = state.membership.chain().map(|chain| &chain.validators);
+    let set = state
+        .membership
+        .chain()
+        .map(|chain| &chain.validators_in_force);
     let byzantine_faults = set.map_or(0, |set| set.rule().byzantine_faults(set.len()));
     MIN_COPIES.max(byzantine_faults + 1)
 }
@@ -37,7 +40,8 @@ pub(crate) fn serves_history(
     let Some(server) = state.nodes.all().get(label) else {
         return false;
     };
-    let is_full_copy = server.record.keeps_all_blocks && state.is_trusted(&server.record);
+    let is_full_copy =
+        server.record.is_designated_full_history_node && state.is_trusted(&server.record);
     let origin = state.membership.origin();
     let own_blocks = match &server.volatile.last_heartbeat {
         Some((_, beat)) => copies::claimed(state, beat),
@@ -61,7 +65,8 @@ pub(crate) fn serves_history(
 
         // A new full copy may not have started to fetch yet.
         let blocks = copies::claimed(state, beat);
-        let keeps_all = node.record.keeps_all_blocks && full_copies::stays(state, node);
+        let keeps_all =
+            node.record.is_designated_full_history_node && full_copies::stays(state, node);
         let lacks_some = !own_blocks.without(&blocks).is_empty();
         is_being_fetched |= lacks_some && (beat.catch_up_progress.is_some() || keeps_all);
 
@@ -75,7 +80,7 @@ pub(crate) fn serves_history(
 
     // A single validator may be the only successor that there will ever be.
     let chain = state.membership.chain();
-    let seats = chain.map_or(0, |chain| chain.validators.len());
+    let seats = chain.map_or(0, |chain| chain.validators_in_force.len());
     let awaits_successor =
         is_full_copy && own_blocks.contains(origin.first_block()) && copies < seats;
     (is_being_fetched || awaits_successor) && copies < copies_needed(state)

@@ -54,7 +54,7 @@ struct Network {
 impl Network {
     fn new(used_gib: u64) -> Self {
         let mut state = state(4);
-        state.kernel.rules.full_history_nodes = Some(2);
+        state.kernel.rules.full_history_node_count = Some(2);
         let mut beats = Vec::new();
         for i in 1..=5 {
             beat(&mut state, AT, i, 100);
@@ -65,7 +65,7 @@ impl Network {
                 .get_mut(&NodeId::numbered(i.into()))
                 .unwrap();
             node.volatile.control_stream_number = 1;
-            node.record.approval = SeatApproval::Approved;
+            node.record.seat_approval = SeatApproval::Approved;
             let beat = &mut node.volatile.last_heartbeat.as_mut().unwrap().1;
             let budget = DataBudget {
                 limit_bytes: 8 * GIB,
@@ -113,7 +113,13 @@ impl Network {
             StoreContents::default().recovery(),
             self.state.kernel.rules.timings,
         );
-        let mut out = EffectCollector::new(ClockReadings { now, wall_ms }, 1);
+        let mut out = EffectCollector::new(
+            ClockReadings {
+                monotonic_now: now,
+                wall_ms,
+            },
+            1,
+        );
         for i in nodes {
             let beat = &mut self.beats[usize::from(*i) - 1];
             beat.sequence_number = wall_ms;
@@ -170,7 +176,7 @@ impl Network {
             .stored
             .nodes
             .values()
-            .filter(|record| record.keeps_all_blocks);
+            .filter(|record| record.is_designated_full_history_node);
         records.map(|record| record.node_number).collect()
     }
 
@@ -211,7 +217,7 @@ fn no_node_is_chosen_to_keep_all_blocks_until_a_trusted_node_nears_its_disk_budg
         (vec![], vec![])
     );
     assert_eq!(network.warnings(), []);
-    network.record(5).approval = SeatApproval::Revoked;
+    network.record(5).seat_approval = SeatApproval::Revoked;
     network
         .history(5)
         .data_size_budget
@@ -227,7 +233,7 @@ fn full_history_nodes_are_chosen_by_disk_budget_zone_and_the_blocks_that_they_ho
         ("the oldest validators", |_| {}, &[1, 2]),
         (
             "a quorum by default",
-            |network| network.state.kernel.rules.full_history_nodes = None,
+            |network| network.state.kernel.rules.full_history_node_count = None,
             &[1, 2, 3],
         ),
         (
@@ -247,7 +253,7 @@ fn full_history_nodes_are_chosen_by_disk_budget_zone_and_the_blocks_that_they_ho
         ),
         (
             "pruned",
-            |network| network.beats[1].oldest_block = Height(9),
+            |network| network.beats[1].oldest_held_block = Height(9),
             &[1, 3],
         ),
         (
@@ -314,7 +320,7 @@ fn pruning_is_permitted_only_for_blocks_that_every_full_history_node_holds() {
         ),
         (
             "backfills",
-            |network| network.beats[1].oldest_block = Height(2),
+            |network| network.beats[1].oldest_held_block = Height(2),
             None,
         ),
         (
@@ -322,7 +328,7 @@ fn pruning_is_permitted_only_for_blocks_that_every_full_history_node_holds() {
             |network| network.beats[1].damaged_block_ranges = [Height(7)].into_iter().collect(),
             None,
         ),
-        ("syncs", |network| network.beats[1].syncing = true, None),
+        ("syncs", |network| network.beats[1].is_syncing = true, None),
         (
             "damaged",
             |network| network.history(2).has_damaged_blocks = true,
@@ -366,9 +372,9 @@ fn a_full_history_node_is_replaced_only_after_a_long_silence() {
 fn a_new_full_history_node_needs_disk_space_for_the_largest_existing_copy() {
     let without_room = || {
         let mut network = Network::pruning();
-        network.beats[0].resources = Some(disk_with(100, 100));
-        network.beats[2].resources = Some(disk_with(10, 2));
-        network.beats[3].resources = Some(disk_with(10, 100));
+        network.beats[0].resource_usage = Some(disk_with(100, 100));
+        network.beats[2].resource_usage = Some(disk_with(10, 2));
+        network.beats[3].resource_usage = Some(disk_with(10, 100));
         network.round(&ALL);
         // Only the record of node1 still has its size.
         network.record(1).requested_departure = Some(DepartureKind::Drain);
@@ -379,13 +385,13 @@ fn a_new_full_history_node_needs_disk_space_for_the_largest_existing_copy() {
     let mut network = without_room();
     assert_eq!(network.designated(), [1, 2]);
     assert_eq!(network.warnings(), [missing(1, true)]);
-    network.beats[3].resources = Some(disk_with(10, 120));
+    network.beats[3].resource_usage = Some(disk_with(10, 120));
     network.round(&ALL[1..]);
     assert_eq!(network.designated(), [1, 2, 4]);
 
     let mut network = without_room();
     network.state.kernel.nodes.note_exit(&NodeId::numbered(3));
-    network.beats[2].resources = None;
+    network.beats[2].resource_usage = None;
     network.round(&ALL[1..]);
     assert_eq!(network.designated(), [1, 2], "node3 has just restarted");
     for _ in 0..6 {
@@ -398,12 +404,12 @@ fn a_new_full_history_node_needs_disk_space_for_the_largest_existing_copy() {
 fn no_full_history_node_is_chosen_unless_a_trusted_node_holds_the_first_block() {
     let mut network = Network::new(10);
     for beat in &mut network.beats[..4] {
-        beat.oldest_block = Height(60);
+        beat.oldest_held_block = Height(60);
     }
-    network.record(5).approval = SeatApproval::Revoked;
+    network.record(5).seat_approval = SeatApproval::Revoked;
     assert_eq!(network.round(&ALL), [], "only a stranger holds it");
     assert_eq!(network.warnings(), [missing(0, false)]);
-    network.record(5).approval = SeatApproval::Approved;
+    network.record(5).seat_approval = SeatApproval::Approved;
     network.beats[4].height = Height(0);
     assert_eq!(network.round(&ALL), [], "a new node holds no block");
     network.beats[4].height = Height(100);
@@ -415,19 +421,20 @@ fn no_full_history_node_is_chosen_unless_a_trusted_node_holds_the_first_block() 
 fn a_departing_full_history_node_and_its_data_stay_until_a_successor_keeps_every_block() {
     let mut network = Network::pruning();
     let kept = KeptData {
-        ordered: None,
-        disk: None,
+        ordered_step: None,
+        file_system_id: None,
         node: NodeId::numbered(7),
-        voted: false,
-        archive: false,
-        conflict: false,
-        head: Height(50),
-        oldest: Height(1),
-        removed_ms: 0,
-        key_destroyed: true,
-        release: Release::None,
+        was_validator: false,
+        was_archive_node: false,
+        contradicts_authority_record: false,
+        head_height: Height(50),
+        oldest_held_height: Height(1),
+        removed_at_unix_ms: 0,
+        is_key_destroyed: true,
+        operator_release_state: Release::None,
     };
-    network.state.retention = DataRetention::restored([kept].into_iter(), Duration::ZERO, 0);
+    network.state.removed_node_data_retention =
+        DataRetention::restored([kept].into_iter(), Duration::ZERO, 0);
     let is_needed = |network: &Network| {
         let Network { state, now, .. } = network;
         let serves = serving::serves_history(
@@ -444,10 +451,10 @@ fn a_departing_full_history_node_and_its_data_stay_until_a_successor_keeps_every
     };
     // node5 was the second full copy. node2 has every block, and may prune at any time.
     network.history(2).keeps_every_block = false;
-    network.record(2).keeps_all_blocks = false;
-    network.record(5).keeps_all_blocks = true;
+    network.record(2).is_designated_full_history_node = false;
+    network.record(5).is_designated_full_history_node = true;
     network.record(5).requested_departure = Some(DepartureKind::Drain);
-    network.beats[2].oldest_block = Height(60);
+    network.beats[2].oldest_held_block = Height(60);
     network.round(&ALL);
     assert_eq!(is_needed(&network), (true, true));
     network.history(2).keeps_every_block = true;
@@ -458,7 +465,7 @@ fn a_departing_full_history_node_and_its_data_stay_until_a_successor_keeps_every
 #[test]
 fn a_drained_full_history_node_runs_until_other_nodes_are_known_to_hold_its_blocks() {
     let mut network = Network::pruning();
-    network.record(5).keeps_all_blocks = true;
+    network.record(5).is_designated_full_history_node = true;
     network.record(5).requested_departure = Some(DepartureKind::Drain);
     let serves = |network: &Network| {
         let Network { state, now, .. } = network;
@@ -493,7 +500,7 @@ fn the_stored_disk_growth_rate_ignores_another_node_syncing_on_the_same_disk() {
         for _ in 0..rounds {
             free -= step;
             for beat in &mut network.beats[..2] {
-                beat.resources = Some(NodeResourceUsage {
+                beat.resource_usage = Some(NodeResourceUsage {
                     cpu_percent: 0,
                     memory_bytes: 0,
                     disk_free_bytes: free,
@@ -508,7 +515,7 @@ fn the_stored_disk_growth_rate_ignores_another_node_syncing_on_the_same_disk() {
         }
     };
     run(&mut network, 10, 1_000_000);
-    network.beats[1].syncing = true;
+    network.beats[1].is_syncing = true;
     run(&mut network, 10, 100_000_000);
     let first = NodeId::numbered(1);
     let status = status::status(
@@ -536,10 +543,12 @@ fn the_volume_of_a_node_that_exited_on_a_full_disk_is_listed_for_expansion() {
         let label = manage(&mut state, number);
         let fault = Notice::new(code, "cannot start");
         let exit = InstanceExit::Crash(CrashCause::StartFailed { fault });
-        state
-            .kernel
-            .fleet
-            .note_exit(&label, exit, RestartUrgency::Validator, &mut output());
+        state.kernel.managed_nodes.note_exit(
+            &label,
+            exit,
+            RestartUrgency::Validator,
+            &mut output(),
+        );
     }
     let full = VolumeToExpand {
         node: NodeId::numbered(1),

@@ -35,30 +35,36 @@ pub struct KeptData {
     /// Label under which the runtime ran the node.
     pub node: NodeId,
     /// Whether an epoch named the node's key.
-    pub voted: bool,
+    #[serde(rename = "voted")]
+    pub was_validator: bool,
     /// Whether the node's chain contradicts a record of the authority.
-    pub conflict: bool,
+    #[serde(rename = "conflict")]
+    pub contradicts_authority_record: bool,
     /// The node's head, as last reported.
-    pub head: Height,
+    #[serde(rename = "head")]
+    pub head_height: Height,
     /// Lowest height from which on the node held every block, as last reported.
-    #[serde(default)]
-    pub oldest: Height,
+    #[serde(rename = "oldest", default)]
+    pub oldest_held_height: Height,
     /// Wall clock of the removal, milliseconds since 1970.
-    pub removed_ms: u64,
+    #[serde(rename = "removed_ms")]
+    pub removed_at_unix_ms: u64,
     /// Whether the node's key was destroyed.
-    pub key_destroyed: bool,
+    #[serde(rename = "key_destroyed")]
+    pub is_key_destroyed: bool,
     /// Whether an operator released the data.
-    pub release: Release,
+    #[serde(rename = "release")]
+    pub operator_release_state: Release,
     /// Whether the node was an archive.
-    #[serde(default)]
-    pub archive: bool,
+    #[serde(rename = "archive", default)]
+    pub was_archive_node: bool,
     /// The step that the runtime was asked to take and may still take. It is stored before the
     /// call, so that the next registry process can finish it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub ordered: Option<KeptStep>,
+    #[serde(rename = "ordered", default, skip_serializing_if = "Option::is_none")]
+    pub ordered_step: Option<KeptStep>,
     /// The file system that holds the data, as the node last reported it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub disk: Option<u32>,
+    #[serde(rename = "disk", default, skip_serializing_if = "Option::is_none")]
+    pub file_system_id: Option<u32>,
 }
 
 /// Blocks that are known to be lost, so that their absence raises no warning.
@@ -67,7 +73,8 @@ pub struct AcceptedLoss {
     /// The blocks: an operator gave them up, or a restore did not have them.
     pub blocks: BlockRanges,
     /// The epoch of the last restore that is included.
-    pub restart: Epoch,
+    #[serde(rename = "restart")]
+    pub last_included_restore_epoch: Epoch,
 }
 
 /// How much history a node is configured to keep. A longer history compares greater.
@@ -85,7 +92,8 @@ pub enum Depth {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredFloor {
     /// The depth that each node last reported, whether or not it still runs.
-    pub depths: BTreeMap<PublicKey, Depth>,
+    #[serde(rename = "depths")]
+    pub history_depth_by_node: BTreeMap<PublicKey, Depth>,
     /// Whether the registry only presumes the accepted loss, after a restart that came without a
     /// plan.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -99,12 +107,15 @@ impl StoredFloor {
     /// validators get the settings of the pruning nodes. If all nodes were alike, the settings of
     /// the new nodes alone determine the floor.
     pub fn after_restart(&self) -> Self {
-        let has_pruning_node = self.depths.values().any(|depth| *depth != Depth::All);
-        let mut depths = self.depths.clone();
+        let has_pruning_node = self
+            .history_depth_by_node
+            .values()
+            .any(|depth| *depth != Depth::All);
+        let mut depths = self.history_depth_by_node.clone();
         depths.retain(|_, depth| has_pruning_node && *depth == Depth::All);
 
         Self {
-            depths,
+            history_depth_by_node: depths,
             is_loss_presumed: false,
         }
     }
@@ -113,12 +124,12 @@ impl StoredFloor {
 impl KeptData {
     /// Returns whether the data is to be erased even if something needs it.
     pub(crate) fn is_doomed(&self) -> bool {
-        self.release == Release::Forced || self.ordered == Some(KeptStep::Erase)
+        self.operator_release_state == Release::Forced || self.ordered_step == Some(KeptStep::Erase)
     }
 
     /// Returns for how long the data is kept even if nothing needs it.
     pub(crate) fn lifetime(&self, keep_replaced: Duration) -> Duration {
-        if self.voted && self.release == Release::None {
+        if self.was_validator && self.operator_release_state == Release::None {
             keep_replaced
         } else {
             Duration::ZERO

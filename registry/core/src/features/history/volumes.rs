@@ -23,7 +23,7 @@ const DISK_FULL: &str = "disk_full";
 /// filling soon. Volumes never shrink, so a burst of load alone must not expand one.
 pub(crate) fn volumes_to_expand(state: &KernelState, now: Now) -> Vec<VolumeToExpand> {
     let expansion_for = |node: &Node| {
-        let managed = state.fleet.managed_of(&node.record)?;
+        let managed = state.managed_nodes.managed_of(&node.record)?;
         let Some((received_at, beat)) = &node.volatile.last_heartbeat else {
             // Without a heartbeat, only the node's exit can show that its disk is full.
             let fault = managed.backoff.refusal()?;
@@ -33,7 +33,7 @@ pub(crate) fn volumes_to_expand(state: &KernelState, now: Now) -> Vec<VolumeToEx
             });
         };
 
-        let resources = beat.resources?;
+        let resources = beat.resource_usage?;
         let used = disk::used_bytes(&resources);
         let size = resources.disk_total_bytes;
         let fills_soon = node
@@ -42,7 +42,8 @@ pub(crate) fn volumes_to_expand(state: &KernelState, now: Now) -> Vec<VolumeToEx
             .full_in()
             .is_some_and(|time| time < EXPAND_IF_FULL_WITHIN);
         let is_short = used > size / 4 * 3 || (used > size / 2 && fills_soon);
-        let is_current = now.saturating_sub(*received_at) < state.rules.timings.unhealthy_after;
+        let is_current =
+            now.saturating_sub(*received_at) < state.rules.timings.unhealthy_after_silence;
 
         (is_short && is_current && managed.should_run()).then(|| VolumeToExpand {
             node: managed.record.label.clone(),

@@ -156,19 +156,23 @@ impl fmt::Display for HistoryWarning {
 pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
     let state = &cluster.kernel;
     let census = BlockCensus::of(cluster, &state.liveness_verdicts(now), now);
-    let Some(census) = census.filter(|_| !state.fleet.is_shut_down() && !mutant!(HistoryUnwatched))
+    let Some(census) =
+        census.filter(|_| !state.managed_nodes.is_shut_down() && !mutant!(HistoryUnwatched))
     else {
         return Vec::new();
     };
 
     // An accepted loss needs no warning, and damaged blocks have a warning of their own.
-    let explained = cluster.restoration.accepted().union(&census.damaged());
+    let explained = cluster
+        .block_restoration
+        .accepted()
+        .union(&census.damaged());
     let outlook = restoration::outlook(cluster, &census, now);
     let mut lost = outlook.lost_blocks.without(&explained);
     let mut restoring = outlook.restorable_blocks.without(&explained);
 
     // Blocks whose restoration has stalled are reported as missing.
-    let has_stalled = !restoring.is_empty() && cluster.restoration.has_stalled(now);
+    let has_stalled = !restoring.is_empty() && cluster.block_restoration.has_stalled(now);
     if has_stalled {
         lost = lost.union(&std::mem::take(&mut restoring));
     }
@@ -199,7 +203,7 @@ pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
 
     let (scarce, wanted) = census.under_replicated();
     let scarce = scarce.without(&explained);
-    if !scarce.is_empty() && !cluster.restoration.is_progressing(now) {
+    if !scarce.is_empty() && !cluster.block_restoration.is_progressing(now) {
         warnings.push(HistoryWarning::HistoryCopiesLow {
             nodes: census
                 .holders
@@ -217,7 +221,7 @@ pub(crate) fn warnings(cluster: &Cluster, now: Now) -> Vec<HistoryWarning> {
 
 /// Returns the failure that the archiver currently reports.
 fn archiver_failure(cluster: &Cluster, now: Now) -> Option<Notice> {
-    let failure = cluster.archive_lag.shown(now)?.failure?;
+    let failure = cluster.archive_lag.shown(now)?.current_error?;
     Some(Notice::new(
         "archiver_failing",
         format!("the archiver is failing: {failure}"),
@@ -227,11 +231,12 @@ fn archiver_failure(cluster: &Cluster, now: Now) -> Option<Notice> {
 /// Returns the error of the first node whose data cannot be read.
 fn first_read_failure(cluster: &Cluster) -> Option<Notice> {
     let mut nodes = cluster
-        .retention
+        .removed_node_data_retention
         .all()
         .keys()
-        .chain(cluster.kernel.fleet.managed().keys());
-    let (node, fault) = nodes.find_map(|node| Some((node, cluster.restoration.failure(node)?)))?;
+        .chain(cluster.kernel.managed_nodes.managed().keys());
+    let (node, fault) =
+        nodes.find_map(|node| Some((node, cluster.block_restoration.failure(node)?)))?;
     Some(Notice::new(
         &fault.code,
         format!("cannot read the data of {node}: {fault}"),
@@ -256,7 +261,7 @@ fn nodes_to_start(
         let found = record
             .instance_label
             .as_ref()
-            .and_then(|instance| cluster.restoration.found_in(instance));
+            .and_then(|instance| cluster.block_restoration.found_in(instance));
         let reported = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| {
             copies::claimed(state, beat).intersection(&BlockRanges::of(Height(0), beat.height))
         });

@@ -18,14 +18,17 @@ use crate::types::{
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TimedEvent<'a> {
     pub(super) event: &'a Event,
-    pub(super) wall_ms: u64,
+    pub(super) occurred_at_unix_ms: u64,
 }
 
 impl<'a> TimedEvent<'a> {
     pub(super) fn new(event: &'a Event) -> Option<Self> {
         let time: jiff::Timestamp = event.time.parse().ok()?;
         let wall_ms = time.as_millisecond().try_into().ok()?;
-        Some(Self { event, wall_ms })
+        Some(Self {
+            event,
+            occurred_at_unix_ms: wall_ms,
+        })
     }
 }
 

@@ -130,14 +130,15 @@ impl Incidents {
             IncidentFact::Epoch { validators } => completed = self.seated(validators, event),
             IncidentFact::Halted { cause, ago_ms } => {
                 let onset = TimedEvent {
-                    wall_ms: event.wall_ms.saturating_sub(ago_ms),
+                    occurred_at_unix_ms: event.occurred_at_unix_ms.saturating_sub(ago_ms),
                     ..event
                 };
                 self.merge_open(cause, onset, |merged| merged.halted(event));
             }
             IncidentFact::Resumed => self.open_timelines().for_each(IncidentTimeline::resumed),
             IncidentFact::Ballot => {
-                self.recovery_started_ms = self.recovery_started_ms.or(Some(event.wall_ms));
+                self.recovery_started_ms =
+                    self.recovery_started_ms.or(Some(event.occurred_at_unix_ms));
             }
             IncidentFact::RecoverySigned => {
                 self.is_recovery_signed = true;
@@ -161,7 +162,7 @@ impl Incidents {
         }
 
         self.open_timelines()
-            .for_each(|timeline| timeline.end_if_healed(event.wall_ms));
+            .for_each(|timeline| timeline.end_if_healed(event.occurred_at_unix_ms));
         completed
     }
 
@@ -172,7 +173,7 @@ impl Incidents {
         };
         let existing_index = newest(&|timeline| timeline.awaits(&node))
             .or_else(|| newest(&IncidentTimeline::is_outage))
-            .or_else(|| newest(&|timeline| timeline.relapses(&node, event.wall_ms)));
+            .or_else(|| newest(&|timeline| timeline.relapses(&node, event.occurred_at_unix_ms)));
 
         match existing_index {
             Some(index) => self.timelines[index].failed(node, event),
@@ -232,8 +233,9 @@ impl Incidents {
             .take()
             .filter(|_| self.is_recovery_signed);
         self.is_recovery_signed = false;
-        let recovery_duration = started_ms
-            .map(|started_ms| Duration::from_millis(event.wall_ms.saturating_sub(started_ms)));
+        let recovery_duration = started_ms.map(|started_ms| {
+            Duration::from_millis(event.occurred_at_unix_ms.saturating_sub(started_ms))
+        });
 
         self.open_timelines()
             .flat_map(|timeline| timeline.seated(&gone, &new, event))

@@ -105,7 +105,7 @@ impl IncidentMonitor {
 
         // Open or continue incidents. A zone under maintenance is expected to be down.
         for (trigger, cause) in triggers {
-            if matches!(&trigger, IncidentTrigger::Silence(node) if is_excused(state, node, at.now))
+            if matches!(&trigger, IncidentTrigger::Silence(node) if is_excused(state, node, at.monotonic_now))
             {
                 continue;
             }
@@ -119,7 +119,7 @@ impl IncidentMonitor {
                 followed = self.follow(out, followed);
 
                 // Remember the dip in voters, which may be over by the next sample.
-                let readings = readings(state, verdicts, at.now);
+                let readings = readings(state, verdicts, at.monotonic_now);
                 let voting = readings.iter().filter(|reading| reading.is_voting).count();
                 self.fewest_voters_since_sample = Some(
                     self.fewest_voters_since_sample
@@ -134,7 +134,7 @@ impl IncidentMonitor {
                 IncidentStage::Synced if is_synced(state, verdicts, &node) => {
                     out.event(&ClusterEvent::CaughtUp { node });
                 }
-                IncidentStage::Voting if is_healed(state, verdicts, &node, at.now) => {
+                IncidentStage::Voting if is_healed(state, verdicts, &node, at.monotonic_now) => {
                     out.event(&ClusterEvent::StartedVoting { node });
                 }
                 _ => {}
@@ -145,7 +145,7 @@ impl IncidentMonitor {
         self.measure(state, out);
         self.follow(out, followed);
 
-        if self.samples.is_due(at.now) {
+        if self.samples.is_due(at.monotonic_now) {
             self.sample(state, verdicts, at);
         }
     }
@@ -153,7 +153,11 @@ impl IncidentMonitor {
     /// Announces the epoch in force if the log lacks it: events become durable later than epochs,
     /// and a crash can lose them.
     fn repeat_lost_epoch(&self, state: &KernelState, out: &mut EffectCollector) {
-        let Some(set) = state.membership.chain().map(|chain| &chain.validators) else {
+        let Some(set) = state
+            .membership
+            .chain()
+            .map(|chain| &chain.validators_in_force)
+        else {
             return;
         };
         let labels = set.members().iter().map(|member| member.node_id.clone());
@@ -183,7 +187,7 @@ impl IncidentMonitor {
     /// without a gap in their heartbeats) have reported past the incident's end.
     fn measure(&mut self, state: &KernelState, out: &mut EffectCollector) {
         let at = out.input_time;
-        let timeout_ms = state.rules.timings.unhealthy_after.as_millis() as u64;
+        let timeout_ms = state.rules.timings.unhealthy_after_silence.as_millis() as u64;
         let mut previous_meters = std::mem::take(&mut self.wait_meter_by_incident);
 
         for timeline in self.incidents.timelines() {
@@ -226,11 +230,11 @@ impl IncidentMonitor {
         let wait = median(runs.filter_map(|run| run.longest_after(since)));
 
         let worst = WorstSinceLastSample {
-            longest_wait_ms: wait.map(|wait| wait.map_or(0, u64::from)),
+            longest_block_wait_ms: wait.map(|wait| wait.map_or(0, u64::from)),
             fewest_voters: self.fewest_voters_since_sample.take(),
         };
-        let readings = readings(state, verdicts, at.now);
-        self.samples.take(at.now, &readings, worst);
+        let readings = readings(state, verdicts, at.monotonic_now);
+        self.samples.take(at.monotonic_now, &readings, worst);
     }
 
     /// Returns the response to `GET /incidents`.
@@ -295,8 +299,11 @@ fn is_excused(state: &KernelState, label: &NodeId, now: Now) -> bool {
     let instance = nodes
         .get(label)
         .and_then(|node| node.record.instance_label.as_ref());
-    let grace_until =
-        instance.and_then(|instance| state.feature_requests.restart_grace_until(instance));
+    let grace_until = instance.and_then(|instance| {
+        state
+            .planner_requests_from_features
+            .restart_grace_until(instance)
+    });
 
     let mut others = nodes
         .values()
@@ -328,7 +335,9 @@ fn validators_before(state: &KernelState, events: &[Event]) -> BTreeSet<NodeId> 
         earlier.rfind(|signed: &&SignedRecord| signed.record.hash(&reference) == predecessor_hash)
     });
 
-    let members = previous.map_or(chain.validators.members(), |signed| &signed.record.members);
+    let members = previous.map_or(chain.validators_in_force.members(), |signed| {
+        &signed.record.members
+    });
     members
         .iter()
         .map(|member| member.node_id.clone())
@@ -343,12 +352,13 @@ fn onset_ms(state: &KernelState, timeline: &IncidentTimeline, at: ClockReadings)
             .validator_conduct
             .silences()
             .get(&node.record.public_key);
-        let without_votes = silence.map(|silence| at.now.saturating_sub(silence.last_vote_at));
+        let without_votes =
+            silence.map(|silence| at.monotonic_now.saturating_sub(silence.last_vote_at));
         let without_votes = without_votes.unwrap_or_default().as_millis() as u64;
         let last_vote = at.wall_ms.saturating_sub(without_votes);
         node.volatile
             .last_seen_wall_ms
-            .max(node.record.registered_ms)
+            .max(node.record.registered_at_ms)
             .min(last_vote)
     };
 
@@ -365,7 +375,7 @@ fn onset_ms(state: &KernelState, timeline: &IncidentTimeline, at: ClockReadings)
 }
 
 fn member_of<'a>(state: &'a KernelState, node: &Node) -> Option<&'a Member> {
-    let validators = &state.membership.chain()?.validators;
+    let validators = &state.membership.chain()?.validators_in_force;
     validators.member(&node.record.public_key)
 }
 

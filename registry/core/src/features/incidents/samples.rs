@@ -69,7 +69,7 @@ pub(crate) struct NodeReading<'a> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct WorstSinceLastSample {
     /// Longest wait for a block.
-    pub(crate) longest_wait_ms: Option<u64>,
+    pub(crate) longest_block_wait_ms: Option<u64>,
     /// Fewest validators that voted.
     pub(crate) fewest_voters: Option<usize>,
 }
@@ -87,7 +87,7 @@ impl ValidatorCounters {
     fn of(reading: &NodeReading<'_>) -> Self {
         Self {
             received_at: reading.received_at,
-            incarnation: reading.heartbeat.incarnation,
+            incarnation: reading.heartbeat.node_start_count,
             height: reading.heartbeat.height.0,
             committed_transactions: reading
                 .heartbeat
@@ -142,14 +142,14 @@ fn sample_at(now: Now) -> u64 {
 
 /// Returns a node's values in the order of [`NODE_ROLLUPS`].
 fn values_of(beat: &Heartbeat) -> [Option<u64>; 8] {
-    let resources = beat.resources;
+    let resources = beat.resource_usage;
     let finality = resources.and_then(|resources| resources.finality_latency);
     let reads = resources.and_then(|resources| resources.read_load);
     [
         resources.map(|resources| resources.cpu_percent.into()),
         resources.map(|resources| resources.memory_bytes / KIB),
         resources.map(|resources| resources.disk_free_bytes / KIB),
-        Some(beat.tx_pool_size.saturating_sub(beat.tx_pool_queued) as u64),
+        Some(beat.tx_pool_size.saturating_sub(beat.nonce_gapped_tx_count) as u64),
         finality.map(|finality| finality.p50_ms.into()),
         finality.map(|finality| finality.p99_ms.into()),
         resources.map(|_| reads.map_or(0, |reads| reads.calls_per_second.into())),
@@ -194,7 +194,7 @@ impl SampleHistory {
             rate(|counters| Some(counters.height)),
             rate(|counters| counters.committed_transactions),
             Some(fewest_voting as u64),
-            worst.longest_wait_ms,
+            worst.longest_block_wait_ms,
             base_fee,
             base_fee.map(|wei| wei / MWEI),
         ];
@@ -283,7 +283,9 @@ impl SampleHistory {
         let end = self.chain_series.newest() / samples_per_row + 1;
         let rows = end.saturating_sub(row_count)..end;
         let step_s = samples_per_row * SAMPLE_INTERVAL.as_secs();
-        let age = at.now.saturating_sub(Now::from_secs(rows.start * step_s));
+        let age = at
+            .monotonic_now
+            .saturating_sub(Now::from_secs(rows.start * step_s));
 
         let of_chain = |column| {
             rows.clone()

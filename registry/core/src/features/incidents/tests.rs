@@ -89,8 +89,8 @@ fn ballot(why: RecoveryBallotReason) -> ClusterEvent {
     };
     ClusterEvent::Recovery(RecoveryMilestone::BallotOpened {
         ballot: Ballot {
-            registry_start: start,
-            attempt: 1,
+            opening_registry_run: start,
+            attempt_number: 1,
         },
         seal_through_epoch: Epoch(0),
         why,
@@ -133,7 +133,13 @@ impl Log {
         for occurrence in occurrences {
             self.second += 1;
             let (now, wall_ms) = (Now::ZERO, 1_000 * self.second);
-            let mut out = EffectCollector::new(ClockReadings { now, wall_ms }, 2 * self.second);
+            let mut out = EffectCollector::new(
+                ClockReadings {
+                    monotonic_now: now,
+                    wall_ms,
+                },
+                2 * self.second,
+            );
             out.event(&occurrence);
             let event = out.events().next().unwrap().clone();
             self.counts.extend(self.incidents.follow(&event));

@@ -27,7 +27,7 @@ pub(crate) struct IncidentTimeline {
     /// The node that was last added to take a seat, until a seat is taken.
     expected_successor: Option<NodeId>,
     /// Holders of the affected seats that do not vote, and since when.
-    down_since_ms: BTreeMap<NodeId, u64>,
+    seat_holder_down_since_ms: BTreeMap<NodeId, u64>,
     /// Includes bystanders: nodes without a seat that started meanwhile, and may become successors.
     steps: Vec<IncidentStep>,
     /// Whether a recovery is under way, which keeps the incident open.
@@ -48,7 +48,13 @@ fn push_unique(list: &mut Vec<NodeId>, node: &NodeId) {
 }
 
 impl IncidentTimeline {
-    pub(super) fn new(cause: Notice, TimedEvent { event, wall_ms }: TimedEvent<'_>) -> Self {
+    pub(super) fn new(
+        cause: Notice,
+        TimedEvent {
+            event,
+            occurred_at_unix_ms: wall_ms,
+        }: TimedEvent<'_>,
+    ) -> Self {
         Self {
             id: event.id,
             cause,
@@ -56,7 +62,7 @@ impl IncidentTimeline {
             failed_nodes: Vec::new(),
             successors: Vec::new(),
             expected_successor: None,
-            down_since_ms: BTreeMap::new(),
+            seat_holder_down_since_ms: BTreeMap::new(),
             steps: Vec::new(),
             is_recovering: false,
             is_halted: false,
@@ -97,7 +103,7 @@ impl IncidentTimeline {
 
     /// Returns whether the incident waits for this validator to vote.
     pub(super) fn awaits(&self, node: &NodeId) -> bool {
-        self.down_since_ms.contains_key(node)
+        self.seat_holder_down_since_ms.contains_key(node)
     }
 
     /// Returns whether another failure of this validator belongs to this incident.
@@ -167,7 +173,9 @@ impl IncidentTimeline {
 
         push_unique(&mut self.failed_nodes, &node);
         self.push(IncidentStage::Detected, Some(&node), event);
-        self.down_since_ms.entry(node).or_insert(event.wall_ms);
+        self.seat_holder_down_since_ms
+            .entry(node)
+            .or_insert(event.occurred_at_unix_ms);
     }
 
     pub(super) fn reached(&mut self, node: &NodeId, stage: IncidentStage, event: TimedEvent<'_>) {
@@ -176,7 +184,7 @@ impl IncidentTimeline {
             self.push(stage, Some(node), event);
         }
         if stage == IncidentStage::Voting {
-            self.down_since_ms.remove(node);
+            self.seat_holder_down_since_ms.remove(node);
         }
     }
 
@@ -194,8 +202,10 @@ impl IncidentTimeline {
     ) -> Vec<Duration> {
         let downtimes: Vec<Duration> = gone
             .iter()
-            .filter_map(|node| self.down_since_ms.remove(node))
-            .map(|since_ms| Duration::from_millis(event.wall_ms.saturating_sub(since_ms)))
+            .filter_map(|node| self.seat_holder_down_since_ms.remove(node))
+            .map(|since_ms| {
+                Duration::from_millis(event.occurred_at_unix_ms.saturating_sub(since_ms))
+            })
             .collect();
 
         // A recovery may replace validators before their silence is noticed.
@@ -205,7 +215,8 @@ impl IncidentTimeline {
                 .for_each(|node| push_unique(&mut self.failed_nodes, node));
             for node in new {
                 push_unique(&mut self.successors, node);
-                self.down_since_ms.insert(node.clone(), event.wall_ms);
+                self.seat_holder_down_since_ms
+                    .insert(node.clone(), event.occurred_at_unix_ms);
             }
             self.push(IncidentStage::Seated, None, event);
         }
@@ -220,7 +231,8 @@ impl IncidentTimeline {
         for node in &other.successors {
             push_unique(&mut self.successors, node);
         }
-        self.down_since_ms.extend(other.down_since_ms);
+        self.seat_holder_down_since_ms
+            .extend(other.seat_holder_down_since_ms);
         self.is_recovering |= other.is_recovering;
         self.is_halted |= other.is_halted;
 
@@ -254,7 +266,7 @@ impl IncidentTimeline {
     }
 
     pub(super) fn end_if_healed(&mut self, wall_ms: u64) {
-        if self.down_since_ms.is_empty() && !self.is_outage() {
+        if self.seat_holder_down_since_ms.is_empty() && !self.is_outage() {
             self.ended_at_ms = Some(wall_ms);
             self.expected_successor = None;
         }
@@ -276,7 +288,7 @@ impl IncidentTimeline {
             .filter(|node| self.is_syncing(node))
             .map(|node| (node.clone(), IncidentStage::Synced));
         let to_vote = self
-            .down_since_ms
+            .seat_holder_down_since_ms
             .keys()
             .map(|node| (node.clone(), IncidentStage::Voting));
         to_sync.chain(to_vote)

@@ -82,7 +82,10 @@ impl RecentBlockWaits {
         };
 
         // A missed heartbeat or a restart of the validator starts a new run.
-        let previous_position = (beat.incarnation, beat.sequence_number.saturating_sub(1));
+        let previous_position = (
+            beat.node_start_count,
+            beat.sequence_number.saturating_sub(1),
+        );
         let (first_ms, mut entries) = match previous_run {
             Some(run) if run.last_incarnation_and_sequence == previous_position => {
                 (run.first_arrival_ms, run.wait_entries)
@@ -109,7 +112,7 @@ impl RecentBlockWaits {
         let run = HeartbeatRun {
             first_arrival_ms: first_ms,
             last_arrival_ms: wall_ms,
-            last_incarnation_and_sequence: (beat.incarnation, beat.sequence_number),
+            last_incarnation_and_sequence: (beat.node_start_count, beat.sequence_number),
             wait_entries: entries,
         };
         self.runs_by_validator.insert(beat.node_id.clone(), run);
@@ -119,7 +122,7 @@ impl RecentBlockWaits {
 /// Measures the longest wait since a given moment, over a period of any length.
 #[derive(Debug)]
 pub(crate) struct LongestWaitMeter {
-    since_ms: u64,
+    measuring_since_ms: u64,
     longest_by_witness: BTreeMap<NodeId, Wait>,
 }
 
@@ -127,7 +130,7 @@ impl LongestWaitMeter {
     /// Starts at a moment that lies at most [`REPORT_TTL_MS`] in the past.
     pub(crate) fn new(since_ms: u64, waits: &RecentBlockWaits) -> Self {
         let mut meter = Self {
-            since_ms,
+            measuring_since_ms: since_ms,
             longest_by_witness: BTreeMap::new(),
         };
         waits
@@ -140,10 +143,10 @@ impl LongestWaitMeter {
     /// Takes in the newest report of a validator.
     pub(crate) fn update(&mut self, waits: &RecentBlockWaits, node: &NodeId) {
         let run = waits.runs_by_validator.get(node);
-        match run.filter(|run| run.first_arrival_ms <= self.since_ms) {
+        match run.filter(|run| run.first_arrival_ms <= self.measuring_since_ms) {
             Some(run) => {
                 let longest = self.longest_by_witness.entry(node.clone()).or_default();
-                *longest = (*longest).max(run.longest_after(self.since_ms).flatten());
+                *longest = (*longest).max(run.longest_after(self.measuring_since_ms).flatten());
             }
             // The validator's reports do not cover the whole period, so it is not a witness.
             None => {

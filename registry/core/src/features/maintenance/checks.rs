@@ -40,9 +40,9 @@ use crate::{
 /// Everything that the checks read, at one moment.
 pub(crate) struct ZoneCheck<'a> {
     pub(crate) cluster: &'a Cluster,
-    pub(crate) deployment: HealingDependencies<'a>,
-    pub(crate) control: &'a ControlPlane,
-    pub(crate) verdicts: LivenessVerdicts,
+    pub(crate) healing_dependencies: HealingDependencies<'a>,
+    pub(crate) control_plane: &'a ControlPlane,
+    pub(crate) liveness_verdicts: LivenessVerdicts,
     pub(crate) now: Now,
 }
 
@@ -87,7 +87,7 @@ impl ZoneCheck<'_> {
         }
 
         let is_known = cluster.maintenance.in_force().is_some()
-            || cluster.kernel.rules.zones.contains(zone)
+            || cluster.kernel.rules.available_zones.contains(zone)
             || cluster
                 .kernel
                 .nodes
@@ -128,7 +128,8 @@ impl ZoneCheck<'_> {
             Err(refusal) => return Some(Notice::from(&refusal)),
         };
 
-        let are_seats_moving = moves > 0 || next_move(&self.deployment.observed).is_some();
+        let are_seats_moving =
+            moves > 0 || next_move(&self.healing_dependencies.observed).is_some();
         let wait = self
             .pending_epoch()
             .or(are_seats_moving.then_some(MaintenanceWait::SeatsMoving))
@@ -150,7 +151,7 @@ impl ZoneCheck<'_> {
             .values()
             .filter(|node| {
                 let label = &node.record.label;
-                (reservation.nodes.contains(label) || living.contains(label))
+                (reservation.nodes_alive_at_start.contains(label) || living.contains(label))
                     && cluster.kernel.is_trusted(&node.record)
                     && cluster.kernel.is_expected_back(node)
             })
@@ -161,7 +162,7 @@ impl ZoneCheck<'_> {
             return Some(MaintenanceWait::NodesAway { nodes });
         }
 
-        let members = store_members(&cluster.kernel, self.control, zone);
+        let members = store_members(&cluster.kernel, self.control_plane, zone);
         if let Some(down) = members.iter().find(|member| member.is_down()) {
             let member = down.name.clone();
             return Some(MaintenanceWait::StoreMemberAway { member });
@@ -169,8 +170,9 @@ impl ZoneCheck<'_> {
 
         // No API call removes a registry replica. Stop waiting for a missing replica once none of
         // the zone's nodes is expected back, or once the reservation expires.
-        let is_replica_missing = self.control.replicas.len() < reservation.replicas;
-        if is_replica_missing && !awaited.is_empty() && !reservation.expired {
+        let is_replica_missing =
+            self.control_plane.replicas.len() < reservation.registry_replicas_at_start;
+        if is_replica_missing && !awaited.is_empty() && !reservation.is_expired {
             return Some(MaintenanceWait::ReplicaAway);
         }
 
@@ -183,11 +185,12 @@ impl ZoneCheck<'_> {
         let desired = snapshot::desired(&self.cluster.kernel);
         let limits = spare_reports::limits(
             self.cluster,
-            &self.deployment.observed.seats,
-            &self.verdicts,
+            &self.healing_dependencies.observed.seats,
+            &self.liveness_verdicts,
             self.now,
         );
-        let is_unsettled = spares::is_unsettled(&desired, &self.deployment.observed, limits);
+        let is_unsettled =
+            spares::is_unsettled(&desired, &self.healing_dependencies.observed, limits);
         self.release_blocker(reservation)
             .or_else(|| self.pending_epoch())
             .or(is_unsettled.then_some(MaintenanceWait::SeatsMoving))
@@ -199,7 +202,7 @@ impl ZoneCheck<'_> {
         if self.is_starting() {
             return Err(MaintenanceRefusal::AwaitingHeartbeats);
         }
-        let observed = &self.deployment.observed;
+        let observed = &self.healing_dependencies.observed;
         if let Some(inhibitor) = self.inhibitor() {
             return Err(blocked(&inhibitor));
         }
@@ -217,7 +220,9 @@ impl ZoneCheck<'_> {
         self.check_control_plane(zone)?;
 
         let moves = shortfall(observed, zone);
-        let additions = self.deployment.addable_node_count(Outage::Zone(Some(zone)));
+        let additions = self
+            .healing_dependencies
+            .addable_node_count(Outage::Zone(Some(zone)));
         let possible = movable_seat_count(observed, zone, additions);
         if possible < moves {
             return Err(MaintenanceRefusal::SeatsCannotMove { moves, possible });
@@ -249,7 +254,7 @@ impl ZoneCheck<'_> {
     /// Checks that a quorum of etcd and a registry replica remain without the zone.
     fn check_control_plane(&self, zone: &Zone) -> Result<(), MaintenanceRefusal> {
         let cluster = self.cluster;
-        let control = self.control;
+        let control = self.control_plane;
         if control.replicas.is_empty() {
             return Ok(());
         }
@@ -278,7 +283,7 @@ impl ZoneCheck<'_> {
             .filter(|member| is_up(member))
             .count()
             - lost;
-        let needed = self.deployment.store_placement.required_processes;
+        let needed = self.healing_dependencies.store_placement.required_processes;
         if left < needed {
             return Err(MaintenanceRefusal::StoreNeedsZone { left, needed });
         }
@@ -296,10 +301,10 @@ impl ZoneCheck<'_> {
     /// Returns why the registry could not replace a validator.
     fn inhibitor(&self) -> Option<Inhibitor> {
         let lasting = self
-            .deployment
+            .healing_dependencies
             .permits
             .lasting_refusal(AutomaticOperation::ChangeValidators);
-        let is_recovering = self.deployment.observed.recovery.is_some();
+        let is_recovering = self.healing_dependencies.observed.recovery.is_some();
         lasting
             .cloned()
             .or(is_recovering.then_some(Inhibitor::Recovering))
@@ -309,14 +314,14 @@ impl ZoneCheck<'_> {
     /// come.
     fn is_starting(&self) -> bool {
         let cluster = self.cluster;
-        let control = self.control;
+        let control = self.control_plane;
         let is_unheard = |node: &Node| {
             self.health(node) == Some(NodeState::Starting)
                 && cluster.kernel.is_trusted(&node.record)
                 && !cluster.kernel.is_cordoned(&node.record.label)
         };
 
-        let is_young = self.now < cluster.kernel.rules.timings.unhealthy_after;
+        let is_young = self.now < cluster.kernel.rules.timings.unhealthy_after_silence;
         let awaits_etcd_probe = !control.replicas.is_empty() && control.etcd_members.is_empty();
         is_young
             && (self.inhibitor().is_some()
@@ -326,8 +331,8 @@ impl ZoneCheck<'_> {
 
     /// Returns a wait if a pending record may change the validators at any moment.
     fn pending_epoch(&self) -> Option<MaintenanceWait> {
-        let observed = &self.deployment.observed;
-        let pending = observed.pending_change.as_ref()?;
+        let observed = &self.healing_dependencies.observed;
+        let pending = observed.pending_epoch_change.as_ref()?;
         let has_same_members = observed
             .seats
             .iter()
@@ -341,7 +346,7 @@ impl ZoneCheck<'_> {
 
     /// Returns a wait unless a quorum of the seats that `counts` selects is known to vote.
     fn missing_voters(&self, counts: impl Fn(&Seat) -> bool) -> Option<MaintenanceWait> {
-        let observed = &self.deployment.observed;
+        let observed = &self.healing_dependencies.observed;
         let voters = observed.seats.iter().filter(|seat| {
             let node = self.cluster.kernel.nodes.by_key(&seat.member.public_key);
             counts(seat)
@@ -355,11 +360,12 @@ impl ZoneCheck<'_> {
 
     /// Returns a wait if the store is in etcd, and etcd has not been probed since the request.
     fn missing_etcd_probe(&self, reservation: &Reservation) -> Option<MaintenanceWait> {
-        let control = self.control;
+        let control = self.control_plane;
         // A registry that has just become active has not listed the replicas yet. Later, an empty
         // list means that the store has moved out of etcd.
-        let is_young = self.now < self.cluster.kernel.rules.timings.unhealthy_after;
-        let uses_etcd = !control.replicas.is_empty() || (reservation.replicas > 0 && is_young);
+        let is_young = self.now < self.cluster.kernel.rules.timings.unhealthy_after_silence;
+        let uses_etcd = !control.replicas.is_empty()
+            || (reservation.registry_replicas_at_start > 0 && is_young);
         let is_probed = !control.etcd_members.is_empty()
             && self.cluster.maintenance.is_fresh(control.probed_at);
         (uses_etcd && !is_probed).then_some(MaintenanceWait::StoreUnprobed)
@@ -373,7 +379,7 @@ impl ZoneCheck<'_> {
     }
 
     fn health(&self, node: &Node) -> Option<NodeState> {
-        self.verdicts
+        self.liveness_verdicts
             .get(&node.record.label)
             .map(|verdict| verdict.state)
     }
@@ -397,7 +403,7 @@ impl ZoneCheck<'_> {
             .kernel
             .membership
             .chain()
-            .map(|chain| chain.validators.epoch());
+            .map(|chain| chain.validators_in_force.epoch());
         self.is_heard(node)
             && node.volatile.caught_up_since.is_some()
             && node
@@ -415,7 +421,7 @@ impl ZoneCheck<'_> {
             return false;
         }
 
-        let seats = &self.deployment.observed.seats;
+        let seats = &self.healing_dependencies.observed.seats;
         match seats
             .iter()
             .find(|seat| seat.member.public_key == node.record.public_key)

@@ -34,7 +34,7 @@ fn successors<'a>(
 ) -> Vec<(&'a Seat, Option<&'a Candidate>)> {
     let is_usable = |spare: &&Candidate| {
         let is_stuck = matches!(
-            spare.stage,
+            spare.readiness_stage,
             CandidateStage::NotReady(
                 NodeStateReason::CrashLoop
                     | NodeStateReason::OtherProtocol
@@ -89,7 +89,7 @@ pub(crate) fn movable_seat_count(
 /// Returns the next seat that leaves the reserved zone, with the spare that is ready for it.
 pub(crate) fn next_move(observed: &ObservedCluster) -> Option<(&Seat, &Member)> {
     let cordon = observed.zone_cordon.as_ref().filter(|cordon| {
-        cordon.moves_seats_out && observed.recovery.is_none() && !observed.awaits_approval()
+        cordon.should_move_seats_out && observed.recovery.is_none() && !observed.awaits_approval()
     })?;
     successors(observed, &cordon.zone)
         .into_iter()
@@ -100,8 +100,9 @@ pub(crate) fn next_move(observed: &ObservedCluster) -> Option<(&Seat, &Member)> 
 pub(crate) fn evacuate(view: PlanContext<'_>, plan: &mut Plan) {
     let observed = view.observed;
 
-    let is_busy =
-        observed.pending_change.is_some() || view.has_planned_restart() || plan.proposes_record();
+    let is_busy = observed.pending_epoch_change.is_some()
+        || view.has_planned_restart()
+        || plan.proposes_record();
     if let Some((seat, newcomer)) = next_move(observed)
         && !is_busy
         && view.check_permit(AutomaticOperation::ChangeValidators, plan)

@@ -59,7 +59,7 @@ impl Maintenance {
     /// Returns the reservation while it has an effect: neither expired nor released.
     pub(crate) fn in_force(&self) -> Option<&Reservation> {
         self.reservation().filter(|reservation| {
-            !reservation.expired && reservation.stage != ReservationStage::Rebalancing
+            !reservation.is_expired && reservation.stage != ReservationStage::Rebalancing
         })
     }
 
@@ -67,7 +67,7 @@ impl Maintenance {
     pub(crate) fn cordon_request(&self) -> Option<CordonRequest> {
         self.in_force().map(|reservation| CordonRequest {
             zone: reservation.zone.clone(),
-            nodes: reservation.nodes.clone(),
+            nodes: reservation.nodes_alive_at_start.clone(),
             evacuates_validators: reservation.stage == ReservationStage::Held,
         })
     }
@@ -75,15 +75,16 @@ impl Maintenance {
     /// Returns whether nodes that gave up their seats stand by to take them back.
     pub(crate) fn has_displaced_nodes(&self) -> bool {
         self.reservation().is_some_and(|reservation| {
-            !reservation.expired || reservation.stage == ReservationStage::Rebalancing
+            !reservation.is_expired || reservation.stage == ReservationStage::Rebalancing
         })
     }
 
     /// Returns whether a node must not be removed as surplus: it may get its seat back, which takes
     /// long on a chain with a change delay.
     pub(crate) fn expects_back(&self, label: &NodeId) -> bool {
-        self.reservation()
-            .is_some_and(|reservation| !reservation.expired && reservation.nodes.contains(label))
+        self.reservation().is_some_and(|reservation| {
+            !reservation.is_expired && reservation.nodes_alive_at_start.contains(label)
+        })
     }
 
     /// Returns whether a report of this time is no older than the operator's last request.
@@ -93,7 +94,7 @@ impl Maintenance {
 
     /// Stores an operator's request. Earlier reports no longer count.
     pub(crate) fn request(&mut self, reservation: Reservation, out: &mut EffectCollector) {
-        self.last_requested_at = out.input_time.now;
+        self.last_requested_at = out.input_time.monotonic_now;
         self.put(Some(reservation), out);
     }
 
@@ -106,11 +107,11 @@ impl Maintenance {
     /// Lets the reservation expire if its time has come.
     pub(crate) fn expire(&mut self, out: &mut EffectCollector) {
         let due = self.reservation().filter(|reservation| {
-            !reservation.expired && out.input_time.wall_ms >= reservation.until_ms
+            !reservation.is_expired && out.input_time.wall_ms >= reservation.expires_at_unix_ms
         });
         if let Some(mut reservation) = due.cloned() {
             let zone = reservation.zone.clone();
-            reservation.expired = true;
+            reservation.is_expired = true;
             self.put(Some(reservation), out);
             out.event(&ClusterEvent::Maintenance(
                 MaintenanceEvent::MaintenanceExpired { zone },

@@ -53,22 +53,22 @@ pub(crate) fn begin(
     }
 
     let mut nodes = check.living(&zone);
-    let mut replicas = check.control.replicas.len();
+    let mut replicas = check.control_plane.replicas.len();
     // At a renewal the zone may already be off, so keep what the earlier reservation recorded.
     if let Some(earlier) = reservation_of(check.cluster, &zone) {
-        nodes.extend_from_slice(&earlier.nodes);
+        nodes.extend_from_slice(&earlier.nodes_alive_at_start);
         nodes.sort();
         nodes.dedup();
-        replicas = replicas.max(earlier.replicas);
+        replicas = replicas.max(earlier.registry_replicas_at_start);
     }
 
     let reservation = Reservation {
         zone: zone.clone(),
         stage: ReservationStage::Held,
-        until_ms: wall_ms + request.duration_s * 1_000,
-        expired: false,
-        nodes,
-        replicas,
+        expires_at_unix_ms: wall_ms + request.duration_s * 1_000,
+        is_expired: false,
+        nodes_alive_at_start: nodes,
+        registry_replicas_at_start: replicas,
     };
     Ok((
         MaintenanceEvent::MaintenanceStarted { zone, moves },
@@ -134,16 +134,16 @@ pub(crate) fn revive(
         managed.start_responsibility() == NodeStartResponsibility::Operator && !managed.is_running()
     };
     let stopped: Vec<NodeId> = reservation
-        .nodes
+        .nodes_alive_at_start
         .iter()
         .filter_map(|label| state.nodes.all().get(label))
         .filter(|node| state.is_expected_back(node))
-        .filter_map(|node| state.fleet.managed_of(&node.record))
+        .filter_map(|node| state.managed_nodes.managed_of(&node.record))
         .filter(is_stopped)
         .map(|managed| managed.record.label.clone())
         .collect();
 
     for label in &stopped {
-        state.fleet.revive(label, out);
+        state.managed_nodes.revive(label, out);
     }
 }

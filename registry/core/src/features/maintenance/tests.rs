@@ -31,7 +31,7 @@ const HOUR_S: u64 = 3_600;
 
 fn site<'a>(disk: &'a mut Disk, machines: &[u8]) -> Site<'a> {
     let rules = ClusterRules {
-        spare_nodes: machines.len() - 4,
+        spare_node_count: machines.len() - 4,
         ..ClusterRules::for_validators(4)
     };
     Site::start(disk, rules, machines)
@@ -93,11 +93,16 @@ fn switch(site: &mut Site<'_>, machine: u8, is_on: bool) {
 }
 
 fn phase(site: &mut Site<'_>) -> Option<MaintenancePhase> {
-    site.status().maintenance.map(|shown| shown.phase)
+    site.status().zone_maintenance.map(|shown| shown.phase)
 }
 
 fn waiting(site: &mut Site<'_>) -> String {
-    site.status().maintenance.unwrap().waits_for.unwrap().code
+    site.status()
+        .zone_maintenance
+        .unwrap()
+        .waiting_reason
+        .unwrap()
+        .code
 }
 
 fn warns(site: &mut Site<'_>, code: &str) -> bool {
@@ -116,7 +121,7 @@ fn probe(site: &mut Site<'_>, prefix: &str, down: &[u8]) {
         } else {
             control.replicas.push(ReplicaStatus {
                 url: url.clone(),
-                active: false,
+                is_active: false,
             });
             EtcdMemberHealth::Up
         };
@@ -128,7 +133,7 @@ fn probe(site: &mut Site<'_>, prefix: &str, down: &[u8]) {
         });
     }
     site.input(|core, at| {
-        control.probed_at = at.now;
+        control.probed_at = at.monotonic_now;
         core.monitoring().set_control_plane(control);
         core.wake(at)
     });
@@ -157,7 +162,7 @@ fn maintenance_of_each_machine_in_turn_causes_no_incident_or_warning() {
         assert!(settle(&mut site).is_empty());
         assert_eq!(phase(&mut site), Some(MaintenancePhase::Ready));
         let status = site.status();
-        assert!(status.consensus_possible);
+        assert!(status.is_consensus_possible);
         assert_eq!(status.warnings, []);
         assert_eq!(status.healing_readiness.healing_blocked_by, []);
 

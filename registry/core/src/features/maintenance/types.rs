@@ -31,14 +31,18 @@ pub struct Reservation {
     /// How far the maintenance is.
     pub stage: ReservationStage,
     /// Expiry by the wall clock, milliseconds since 1970.
-    pub until_ms: u64,
+    #[serde(rename = "until_ms")]
+    pub expires_at_unix_ms: u64,
     /// Whether the reservation has expired. This is stored, so that a later registry with a slower
     /// clock does not revive the reservation.
-    pub expired: bool,
+    #[serde(rename = "expired")]
+    pub is_expired: bool,
     /// The zone's nodes that were alive at the start: an earlier failure is not excused.
-    pub nodes: Vec<NodeId>,
+    #[serde(rename = "nodes")]
+    pub nodes_alive_at_start: Vec<NodeId>,
     /// Replicas of the registry that were alive at the start.
-    pub replicas: usize,
+    #[serde(rename = "replicas")]
+    pub registry_replicas_at_start: usize,
 }
 
 /// A step of a maintenance, or the answer to a call that changes nothing.

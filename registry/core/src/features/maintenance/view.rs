@@ -27,7 +27,7 @@ use crate::{
 /// Returns the progress of a maintenance.
 pub(crate) fn shown(check: &ZoneCheck<'_>, reservation: &Reservation) -> MaintenanceStatus {
     let (phase, waiting) = match reservation.stage {
-        ReservationStage::Held if reservation.expired => (MaintenancePhase::Expired, None),
+        ReservationStage::Held if reservation.is_expired => (MaintenancePhase::Expired, None),
         ReservationStage::Held => match check.departure_blocker(reservation) {
             Some(why) => (MaintenancePhase::Preparing, Some(why)),
             None => (MaintenancePhase::Ready, None),
@@ -40,11 +40,11 @@ pub(crate) fn shown(check: &ZoneCheck<'_>, reservation: &Reservation) -> Mainten
     MaintenanceStatus {
         zone: reservation.zone.clone(),
         phase,
-        expires_at: rfc3339(reservation.until_ms),
-        nodes: excused_nodes(&check.cluster.kernel)
+        expires_at: rfc3339(reservation.expires_at_unix_ms),
+        nodes_allowed_down: excused_nodes(&check.cluster.kernel)
             .map(|node| node.record.label.clone())
             .collect(),
-        waits_for: waiting,
+        waiting_reason: waiting,
     }
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn explains(
     };
     match warning {
         OperatorWarning::FullZone { .. } | OperatorWarning::ZoneAtRisk { .. } => true,
-        OperatorWarning::NoStandby => reservation.replicas == 2,
+        OperatorWarning::NoStandby => reservation.registry_replicas_at_start == 2,
         OperatorWarning::StoreDegraded { member, .. } => {
             let mut down = store_members(&cluster.kernel, control, &reservation.zone);
             down.retain(|etcd_member| etcd_member.is_down());
@@ -78,7 +78,7 @@ pub(crate) fn explains(
                 now,
             );
             let ready_elsewhere = all.iter().filter(|candidate| {
-                candidate.stage == CandidateStage::Ready
+                candidate.readiness_stage == CandidateStage::Ready
                     && !cluster.kernel.is_cordoned(&candidate.label)
             });
             ready_elsewhere.count() + excused_spares(&cluster.kernel).count() >= *wanted
@@ -93,7 +93,7 @@ pub(crate) fn explains_disk(state: &KernelState, warning: &DiskWarning) -> bool 
         return false;
     };
     let reserved = excused_nodes(state)
-        .filter(|node| node.record.keeps_all_blocks)
+        .filter(|node| node.record.is_designated_full_history_node)
         .count();
     reserved > 0 && have + reserved >= *wanted
 }

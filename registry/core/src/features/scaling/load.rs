@@ -19,14 +19,14 @@ use crate::{
 
 fn reads_per_second_of(node: &Node) -> u32 {
     let beat = node.volatile.last_heartbeat.as_ref();
-    let resources = beat.and_then(|(_, beat)| beat.resources);
+    let resources = beat.and_then(|(_, beat)| beat.resource_usage);
     let reads = resources.and_then(|resources| resources.read_load);
     reads.map_or(0, |reads| reads.calls_per_second)
 }
 
 /// Returns the observers that this registry started, and how many there are to be.
 pub(crate) fn observers(cluster: &Cluster, verdicts: &LivenessVerdicts) -> ObserverFleet {
-    let managed = cluster.kernel.fleet.managed().values();
+    let managed = cluster.kernel.managed_nodes.managed().values();
     let present = managed.filter(|managed| managed.record.is_observer && managed.should_run());
     let observer = |managed: &ManagedNode| {
         let label = &managed.record.label;
@@ -43,7 +43,9 @@ pub(crate) fn observers(cluster: &Cluster, verdicts: &LivenessVerdicts) -> Obser
         }
     };
     ObserverFleet {
-        desired_count: cluster.scaling.wanted(&cluster.kernel.rules.observers),
+        desired_count: cluster
+            .observer_scaling
+            .wanted(&cluster.kernel.rules.observers),
         observers: present.map(observer).collect(),
     }
 }
@@ -53,8 +55,9 @@ pub(crate) fn observers(cluster: &Cluster, verdicts: &LivenessVerdicts) -> Obser
 fn reporters(state: &KernelState, now: Now) -> impl Iterator<Item = &Node> {
     state.nodes.all().values().filter(move |node| {
         let beat = node.volatile.last_heartbeat.as_ref();
-        let is_fresh = beat
-            .is_some_and(|(at, _)| now.saturating_sub(*at) < state.rules.timings.unhealthy_after);
+        let is_fresh = beat.is_some_and(|(at, _)| {
+            now.saturating_sub(*at) < state.rules.timings.unhealthy_after_silence
+        });
         is_fresh && state.may_validate(&node.record)
     })
 }
@@ -64,7 +67,7 @@ pub(crate) fn load(state: &KernelState, target: LoadTarget, now: Now) -> Option<
     let mut load = None;
     for node in reporters(state, now) {
         let beat = node.volatile.last_heartbeat.as_ref();
-        let resources = beat.and_then(|(_, beat)| beat.resources);
+        let resources = beat.and_then(|(_, beat)| beat.resource_usage);
         let node_load = match target {
             LoadTarget::ReadsPerSecond(_) => reads_per_second_of(node),
             LoadTarget::CpuPercent(_) if !node.record.is_observer => 0,
@@ -84,15 +87,15 @@ pub(crate) fn observers_shown(
     let fleet = observers(cluster, verdicts);
     let reads = reporters(&cluster.kernel, now).map(|node| u64::from(reads_per_second_of(node)));
     ObserverStatus {
-        min: cluster.kernel.rules.observers.min_observers,
-        max: cluster.kernel.rules.observers.max_observers,
-        requested_by_operator: cluster.scaling.requested_observers,
+        min_count: cluster.kernel.rules.observers.min_observers,
+        max_count: cluster.kernel.rules.observers.max_observers,
+        operator_requested_count: cluster.observer_scaling.requested_observers,
         desired_count: fleet.desired_count,
         healthy_count: fleet
             .observers
             .iter()
             .filter(|observer| observer.is_ready)
             .count(),
-        reads_per_second: reads.fold(0, u64::saturating_add),
+        all_nodes_reads_per_second: reads.fold(0, u64::saturating_add),
     }
 }

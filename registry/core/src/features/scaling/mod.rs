@@ -21,17 +21,17 @@ use crate::{
 pub(crate) fn review_observers(cluster: &mut Cluster, now: Now) -> Option<ObserverEvent> {
     let rules = cluster.kernel.rules.observers;
     let can_start =
-        cluster.kernel.membership.chain().is_some() && cluster.kernel.fleet.runs_nodes();
+        cluster.kernel.membership.chain().is_some() && cluster.kernel.managed_nodes.runs_nodes();
     let target = rules.load_target.filter(|_| can_start)?;
     let Some(load) = load::load(&cluster.kernel, target, now) else {
         // No node reports, so the load cannot be said to have stayed high or low.
-        cluster.scaling.interrupt();
+        cluster.observer_scaling.interrupt();
         return None;
     };
 
-    let before = cluster.scaling.wanted(&rules);
-    cluster.scaling.review(&rules, load, now);
-    let wanted = cluster.scaling.wanted(&rules);
+    let before = cluster.observer_scaling.wanted(&rules);
+    cluster.observer_scaling.review(&rules, load, now);
+    let wanted = cluster.observer_scaling.wanted(&rules);
     (wanted != before).then_some(ObserverEvent::ObserversScaled {
         before,
         wanted,
@@ -60,11 +60,13 @@ pub(crate) fn request_observers(
     }
 
     out.persist(StoreWrite::Observers(requested));
-    cluster.scaling.requested_observers = requested;
+    cluster.observer_scaling.requested_observers = requested;
 
     let fleet = load::observers(
         cluster,
-        &cluster.kernel.liveness_verdicts(out.input_time.now),
+        &cluster
+            .kernel
+            .liveness_verdicts(out.input_time.monotonic_now),
     );
     Ok(ObserverEvent::ObserversRequested {
         have: fleet.observers.len(),
@@ -80,7 +82,7 @@ pub(crate) fn review_spares(
     observed: &ObservedCluster,
     now: Now,
 ) {
-    if cluster.kernel.rules.spare_nodes == 0 {
+    if cluster.kernel.rules.spare_node_count == 0 {
         return;
     }
 
@@ -91,6 +93,6 @@ pub(crate) fn review_spares(
 
     let reports = spare_reports::reports(&cluster.kernel, &observed.candidates, now);
     // Long enough for two restarts with their back-off.
-    let timeout = 2 * cluster.kernel.rules.timings.unhealthy_after;
+    let timeout = 2 * cluster.kernel.rules.timings.unhealthy_after_silence;
     cluster.spares.review(reports, timeout, now);
 }

@@ -75,7 +75,10 @@ pub(crate) fn scale(view: PlanContext<'_>, fleet: &ObserverFleet, plan: &mut Pla
         return;
     }
 
-    if !view.permits.allows(AutomaticOperation::RemoveSurplus) {
+    if !view
+        .operation_permits
+        .allows(AutomaticOperation::RemoveSurplus)
+    {
         return;
     }
 

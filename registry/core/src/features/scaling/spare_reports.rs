@@ -28,10 +28,9 @@ pub(crate) fn limits(
             seats,
             &candidates::candidates(&cluster.kernel, verdicts, now),
         ),
-        is_upgrading: cluster
-            .upgrades
-            .last()
-            .is_some_and(|upgrade| upgrade.phase.is_active() || upgrade.turn.is_some()),
+        is_upgrading: cluster.upgrades.last().is_some_and(|upgrade| {
+            upgrade.phase.is_active() || upgrade.node_being_upgraded.is_some()
+        }),
         has_displaced_nodes: cluster.maintenance.has_displaced_nodes(),
     }
 }
@@ -40,13 +39,13 @@ pub(crate) fn limits(
 /// median data size. The space of one more node stays free: a spare that filled the disk would stop
 /// every validator.
 fn disk_room(state: &KernelState, seats: &[Seat], candidates: &[Candidate]) -> Option<usize> {
-    if !state.rules.nodes_share_disk || state.rules.spare_nodes == 0 {
+    if !state.rules.nodes_share_disk || state.rules.spare_node_count == 0 {
         return None;
     }
     let managed = seats.iter().filter(|seat| seat.instance_label.is_some());
     let reports = managed.filter_map(|seat| {
         let node = state.nodes.by_key(&seat.member.public_key)?;
-        node.volatile.last_heartbeat.as_ref()?.1.resources
+        node.volatile.last_heartbeat.as_ref()?.1.resource_usage
     });
 
     // Some file systems report no size at all.
@@ -60,7 +59,7 @@ fn disk_room(state: &KernelState, seats: &[Seat], candidates: &[Candidate]) -> O
     // Candidates that are still joining have yet to fill their share of the disk.
     let joining = candidates
         .iter()
-        .filter(|candidate| candidate.stage != CandidateStage::Ready);
+        .filter(|candidate| candidate.readiness_stage != CandidateStage::Ready);
     let nodes_that_fit = usize::try_from(nodes_that_fit).unwrap_or(usize::MAX);
     Some(nodes_that_fit.saturating_sub(1 + joining.count()))
 }
@@ -70,7 +69,7 @@ pub(crate) fn reports(state: &KernelState, candidates: &[Candidate], now: Now) -
     let report = |candidate: &Candidate| {
         let node = state.nodes.all().get(&candidate.label)?;
         let is_crash_looping =
-            candidate.stage == CandidateStage::NotReady(NodeStateReason::CrashLoop);
+            candidate.readiness_stage == CandidateStage::NotReady(NodeStateReason::CrashLoop);
         let beat = node
             .volatile
             .last_heartbeat
@@ -79,7 +78,7 @@ pub(crate) fn reports(state: &KernelState, candidates: &[Candidate], now: Now) -
         let is_syncing_state = beat.is_some_and(|(_, beat)| {
             matches!(beat.catch_up_progress, Some(CatchUpProgress::State { .. }))
         });
-        let managed = state.fleet.managed_of(&node.record);
+        let managed = state.managed_nodes.managed_of(&node.record);
         let awaits_runtime = managed.is_some_and(|managed| {
             managed.start_refusal().is_some()
                 || managed.runtime_fact() == ProcessStatus::Down(NodeStateReason::NotStartedYet)
@@ -87,7 +86,7 @@ pub(crate) fn reports(state: &KernelState, candidates: &[Candidate], now: Now) -
 
         Some(SpareReport {
             label: candidate.label.clone(),
-            is_ready_or_upgrading: candidate.stage == CandidateStage::Ready
+            is_ready_or_upgrading: candidate.readiness_stage == CandidateStage::Ready
                 || state.is_in_planned_restart(&node.record, now),
             was_validator: state.membership.has_named(&node.record.public_key),
             is_stall_excused: is_syncing_state || awaits_runtime,
@@ -102,7 +101,7 @@ pub(crate) fn count(state: &KernelState, verdicts: &LivenessVerdicts, now: Now) 
     let all = candidates::candidates(state, verdicts, now);
     let ready = all
         .iter()
-        .filter(|candidate| candidate.stage == CandidateStage::Ready)
+        .filter(|candidate| candidate.readiness_stage == CandidateStage::Ready)
         .count();
     (ready, all.len() - ready)
 }

@@ -56,7 +56,7 @@ pub fn kept<'a>(
 ) -> impl Iterator<Item = &'a Candidate> {
     let rest = observed.candidates.iter();
     rest.skip(candidates_needed_for_seats(desired, observed))
-        .take(observed.rules.spare_nodes)
+        .take(observed.rules.spare_node_count)
 }
 
 /// Returns whether an instance runs a spare that is still syncing, which may take longer than its
@@ -66,7 +66,7 @@ pub(crate) fn is_syncing(view: PlanContext<'_>, label: &NodeId) -> bool {
     !view.observed.runtime_refuses_new_nodes()
         && kept(view.desired, view.observed).any(|spare| {
             let is_catching_up = matches!(
-                spare.stage,
+                spare.readiness_stage,
                 CandidateStage::NotReady(
                     NodeStateReason::Starting
                         | NodeStateReason::NoHeartbeatYet
@@ -75,7 +75,7 @@ pub(crate) fn is_syncing(view: PlanContext<'_>, label: &NodeId) -> bool {
             );
             is_catching_up
                 && spare
-                    .instance
+                    .instance_label_and_origin
                     .as_ref()
                     .is_some_and(|(instance_label, _)| instance_label == label)
         })
@@ -85,7 +85,7 @@ pub(crate) fn is_syncing(view: PlanContext<'_>, label: &NodeId) -> bool {
 pub(crate) fn maintain(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     let observed = view.observed;
     for spare in kept(view.desired, observed) {
-        if let CandidateStage::NotReady(why) = &spare.stage {
+        if let CandidateStage::NotReady(why) = &spare.readiness_stage {
             let (node, why) = (spare.label.clone(), why.clone());
             plan.wait_reasons
                 .push(PlanWaitReason::SpareNotReady { node, why });
@@ -112,7 +112,7 @@ fn replenish(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     let PlanContext {
         desired, observed, ..
     } = view;
-    let wanted = observed.rules.spare_nodes;
+    let wanted = observed.rules.spare_node_count;
 
     // If the seats need more candidates than there are, this plan adds those candidates, and the
     // next plan adds the spares.
@@ -146,7 +146,7 @@ fn replenish(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     } else if room < missing {
         plan.wait_reasons.push(PlanWaitReason::NodeLimit {
             nodes_still_needed: missing,
-            live_nodes: observed.living_node_count,
+            live_nodes: observed.living_non_observer_count,
             max_nodes: observed.rules.max_validators,
         });
     }
@@ -168,7 +168,7 @@ fn rebalance(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     } = view;
     let votes =
         |seat: &Seat| seat.was_recently_heard_from && seat.condition == ValidatorCondition::Live;
-    let is_at_rest = observed.pending_change.is_none()
+    let is_at_rest = observed.pending_epoch_change.is_none()
         && may_rebalance(desired, observed, limits)
         && plan
             .actions
@@ -211,10 +211,9 @@ pub(crate) fn is_unsettled(
     limits: SpareLimits,
 ) -> bool {
     let has_spare = |seat: &Seat| {
-        observed
-            .candidates
-            .iter()
-            .any(|spare| spare.stage == CandidateStage::Ready && observed.may_take(spare, seat))
+        observed.candidates.iter().any(|spare| {
+            spare.readiness_stage == CandidateStage::Ready && observed.may_take(spare, seat)
+        })
     };
     outgoing_seats(observed).into_iter().any(has_spare)
         || (may_rebalance(desired, observed, limits)
@@ -235,10 +234,9 @@ fn next_move<'a>(
 
     // Hand-started nodes are never removed, so they stand by regardless of `SPARE_NODES`. So do
     // nodes that a maintenance displaced.
-    let others = observed
-        .candidates
-        .iter()
-        .filter(|candidate| candidate.instance.is_none() || limits.has_displaced_nodes);
+    let others = observed.candidates.iter().filter(|candidate| {
+        candidate.instance_label_and_origin.is_none() || limits.has_displaced_nodes
+    });
     kept(desired, observed).chain(others).find_map(|spare| {
         let newcomer = ready_member(spare)?;
         Some((displaced_by(spare, observed, &occupancy)?, newcomer))

@@ -35,8 +35,8 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Upgrades {
     last_upgrade: Option<Upgrade>,
-    turn_clock: Option<TurnClock>,
-    began_in_halt: bool,
+    node_turn_clock: Option<TurnClock>,
+    was_requested_during_halt: bool,
     pub(crate) declared_release: DeclaredRelease,
 }
 
@@ -44,8 +44,8 @@ impl Upgrades {
     pub(crate) fn restored(upgrade: Option<Upgrade>, seen: Option<SeenReleases>) -> Self {
         Self {
             last_upgrade: upgrade,
-            turn_clock: None,
-            began_in_halt: false,
+            node_turn_clock: None,
+            was_requested_during_halt: false,
             declared_release: DeclaredRelease::restored(seen),
         }
     }
@@ -67,15 +67,15 @@ impl Upgrades {
 
     /// Returns whether the operator asked this process for the upgrade while the chain was halted.
     pub(crate) fn began_in_halt(&self) -> bool {
-        self.began_in_halt
+        self.was_requested_during_halt
     }
 
     pub(crate) fn note_request(&mut self, is_halted: bool) {
-        self.began_in_halt = is_halted;
+        self.was_requested_during_halt = is_halted;
     }
 
     pub(crate) fn clock(&self) -> Option<&TurnClock> {
-        self.turn_clock.as_ref()
+        self.node_turn_clock.as_ref()
     }
 
     /// Returns the release with which a managed node is started now, or `None` for the release in
@@ -85,8 +85,9 @@ impl Upgrades {
             return record.last_started_release.clone();
         };
 
-        let has_turn = upgrade.turn.as_ref() == Some(&record.label);
-        let is_revived = upgrade.phase.is_active() && upgrade.revived.contains(&record.label);
+        let has_turn = upgrade.node_being_upgraded.as_ref() == Some(&record.label);
+        let is_revived = upgrade.phase.is_active()
+            && upgrade.nodes_upgraded_without_turn.contains(&record.label);
         let is_over = matches!(
             upgrade.phase,
             UpgradePhase::Completed | UpgradePhase::RolledBack
@@ -104,7 +105,7 @@ impl Upgrades {
 
     /// Returns the instance whose turn it is, and until when it may be away.
     pub(crate) fn excused(&self) -> Option<(NodeId, Now)> {
-        let (clock, upgrade) = self.turn_clock.as_ref().zip(self.last())?;
+        let (clock, upgrade) = self.node_turn_clock.as_ref().zip(self.last())?;
         Some((
             clock.node.clone(),
             clock.started_at + upgrade.turn_timeout(),
@@ -118,13 +119,17 @@ impl Upgrades {
 
     /// Gives the node whose turn it is its full timeout again.
     pub(crate) fn reset_clock(&mut self) {
-        self.turn_clock = None;
+        self.node_turn_clock = None;
     }
 
     /// Starts the timeout of the turn at the first attempt to stop its node. A process that cannot
     /// be killed gets no extension.
     pub(crate) fn note_stop(&mut self, now: Now) {
-        if let Some(clock) = self.turn_clock.as_mut().filter(|clock| !clock.is_stop_sent) {
+        if let Some(clock) = self
+            .node_turn_clock
+            .as_mut()
+            .filter(|clock| !clock.is_stop_sent)
+        {
             clock.started_at = now;
             clock.is_stop_sent = true;
         }
@@ -132,19 +137,24 @@ impl Upgrades {
 
     /// Records whether the node whose turn it is `works` with its new release.
     pub(crate) fn tick(&mut self, works: bool, now: Now) {
-        let node = self.last().and_then(|upgrade| upgrade.turn.clone());
+        let node = self
+            .last()
+            .and_then(|upgrade| upgrade.node_being_upgraded.clone());
 
         // The clock keeps running only while the turn stays with the same node.
         let before = self
-            .turn_clock
+            .node_turn_clock
             .take()
             .filter(|clock| Some(&clock.node) == node.as_ref());
-        self.turn_clock = node.map(|node| TurnClock {
+        self.node_turn_clock = node.map(|node| TurnClock {
             node,
             started_at: before.as_ref().map_or(now, |clock| clock.started_at),
             is_stop_sent: before.as_ref().is_some_and(|clock| clock.is_stop_sent),
-            working_since: works
-                .then(|| before.and_then(|clock| clock.working_since).unwrap_or(now)),
+            voting_or_synced_since: works.then(|| {
+                before
+                    .and_then(|clock| clock.voting_or_synced_since)
+                    .unwrap_or(now)
+            }),
         });
     }
 }
@@ -159,7 +169,7 @@ pub struct TurnClock {
     /// Whether the runtime was asked to stop the node.
     pub is_stop_sent: bool,
     /// Since when the node says that it votes, or has caught up where it has no seat.
-    pub working_since: Option<Now>,
+    pub voting_or_synced_since: Option<Now>,
 }
 
 #[cfg(test)]

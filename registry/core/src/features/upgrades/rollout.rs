@@ -45,7 +45,7 @@ pub(crate) const MIN_VOTING_TIME: Duration = Duration::from_secs(3);
 /// Returns the managed nodes that do not run the target release. Nodes that are stopped or leaving
 /// get the release when they are started again.
 pub(crate) fn runs_other_release(state: &KernelState, upgrade: &Upgrade) -> Vec<NodeId> {
-    let managed = state.fleet.managed().values();
+    let managed = state.managed_nodes.managed().values();
     let outdated = managed.filter(|managed| {
         is_kept_running(state, managed)
             && managed.record.last_started_release.as_deref() != upgrade.target()
@@ -63,7 +63,7 @@ fn is_kept_running(state: &KernelState, managed: &ManagedNode) -> bool {
 /// Returns whether the node whose turn it is runs the target release, and reports that it votes or,
 /// without a seat, has caught up.
 pub(crate) fn works_with_target(cluster: &Cluster, label: &NodeId) -> bool {
-    let managed = cluster.kernel.fleet.managed().get(label);
+    let managed = cluster.kernel.managed_nodes.managed().get(label);
     let runs_target = managed.is_some_and(|managed| {
         let target = cluster.upgrades.last().and_then(Upgrade::target);
         managed.is_running() && managed.record.last_started_release.as_deref() == target
@@ -74,7 +74,7 @@ pub(crate) fn works_with_target(cluster: &Cluster, label: &NodeId) -> bool {
             .volatile
             .last_heartbeat
             .as_ref()
-            .is_some_and(|(_, beat)| beat.voting);
+            .is_some_and(|(_, beat)| beat.is_voting);
         let is_member = cluster
             .kernel
             .membership
@@ -91,23 +91,26 @@ pub(crate) fn works_with_target(cluster: &Cluster, label: &NodeId) -> bool {
 /// Returns the upgrade, as the planner sees it; `None` where there is none or it is over.
 pub(crate) fn rollout(cluster: &Cluster, now: Now) -> Option<Rollout> {
     let upgrade = cluster.upgrades.last()?;
-    let is_open = upgrade.phase.is_active() || upgrade.turn.is_some();
+    let is_open = upgrade.phase.is_active() || upgrade.node_being_upgraded.is_some();
     is_open.then(|| Rollout {
         phase: upgrade.phase,
-        may_stop_chain: upgrade.allow_stop,
+        may_stop_chain: upgrade.may_stop_chain,
         current_turn: cluster.upgrades.clock().map(|clock| NodeUpgradeTurn {
             node: clock.node.clone(),
             started_at: clock.started_at,
             vote_deadline: clock.started_at + upgrade.turn_timeout(),
             has_quorum_with_node: has_quorum_with(&cluster.kernel, &clock.node, now),
-            has_failed: upgrade.fault.as_ref().is_some_and(|(node, why)| {
-                *node == clock.node && !matches!(why, Setback::AnotherFailed { .. })
-            }),
+            has_failed: upgrade
+                .failed_node_and_setback
+                .as_ref()
+                .is_some_and(|(node, why)| {
+                    *node == clock.node && !matches!(why, Setback::AnotherFailed { .. })
+                }),
             stage: stage_of(&cluster.kernel, upgrade, clock, now),
         }),
         outdated_nodes: runs_other_release(&cluster.kernel, upgrade),
         nodes_to_revive: to_revive(cluster, upgrade, now),
-        is_revival_unproven: awaits_blocks(cluster, upgrade),
+        awaits_block_after_revival: awaits_blocks(cluster, upgrade),
         failed_revived_node: relapse(&cluster.kernel, upgrade, now),
     })
 }
@@ -116,22 +119,22 @@ pub(crate) fn rollout(cluster: &Cluster, now: Now) -> Option<Rollout> {
 fn has_quorum_with(state: &KernelState, label: &NodeId, now: Now) -> bool {
     state.membership.chain().is_none_or(|chain| {
         let nodes = chain
-            .validators
+            .validators_in_force
             .members()
             .iter()
             .filter_map(|member| state.nodes.by_key(&member.public_key));
         let voters = nodes.filter(|node| {
             node.record.instance_label.as_ref() == Some(label)
-                || recent_heartbeat(state, node, now).is_some_and(|beat| beat.voting)
+                || recent_heartbeat(state, node, now).is_some_and(|beat| beat.is_voting)
         });
-        voters.count() >= chain.validators.quorum()
+        voters.count() >= chain.validators_in_force.quorum()
     })
 }
 
 /// Returns a node's last heartbeat, unless it is so old that the node counts as unhealthy.
 fn recent_heartbeat<'a>(state: &KernelState, node: &'a Node, now: Now) -> Option<&'a Heartbeat> {
     let (at, beat) = node.volatile.last_heartbeat.as_ref()?;
-    (now < *at + state.rules.timings.unhealthy_after).then_some(beat)
+    (now < *at + state.rules.timings.unhealthy_after_silence).then_some(beat)
 }
 
 /// Returns whether the node whose turn it is runs its release, and too few others vote for it to
@@ -140,7 +143,7 @@ pub(crate) fn awaits_quorum(cluster: &Cluster, label: &NodeId, now: Now) -> bool
     let target = cluster.upgrades.last().and_then(Upgrade::target);
     let state = &cluster.kernel;
     let has_target_release = state
-        .fleet
+        .managed_nodes
         .managed()
         .get(label)
         .is_some_and(|managed| managed.record.last_started_release.as_deref() == target);
@@ -170,7 +173,7 @@ fn to_revive(cluster: &Cluster, upgrade: &Upgrade, now: Now) -> Vec<NodeId> {
     }
 
     let has_failed = |label: &NodeId| {
-        let managed = &cluster.kernel.fleet.managed()[label];
+        let managed = &cluster.kernel.managed_nodes.managed()[label];
         is_crash_looping(managed, now)
             || managed
                 .last_end()
@@ -188,7 +191,7 @@ fn to_revive(cluster: &Cluster, upgrade: &Upgrade, now: Now) -> Vec<NodeId> {
             .node_run_by(label)
             .and_then(|node| recent_heartbeat(&cluster.kernel, node, now));
         cluster.kernel.instance_has_or_gets_seat(label)
-            && beat.is_some_and(|beat| !beat.voting && !beat.syncing)
+            && beat.is_some_and(|beat| !beat.is_voting && !beat.is_syncing)
     };
     let mut down = runs_other_release(&cluster.kernel, upgrade);
     down.retain(|label| has_failed(label) || is_mute(label));
@@ -199,13 +202,13 @@ fn to_revive(cluster: &Cluster, upgrade: &Upgrade, now: Now) -> Vec<NodeId> {
         let node = cluster.kernel.nodes.node_run_by(label);
         cluster.kernel.instance_has_or_gets_seat(label)
             && node.is_none_or(|node| node.free_bytes_if_disk_full().is_none())
-            && (is_crash_looping(&cluster.kernel.fleet.managed()[*label], now)
+            && (is_crash_looping(&cluster.kernel.managed_nodes.managed()[*label], now)
                 || node.is_some_and(Node::is_hung))
     };
     let is_repair = cluster.upgrades.began_in_halt()
-        || !upgrade.revived.is_empty()
+        || !upgrade.nodes_upgraded_without_turn.is_empty()
         || upgrade.phase == UpgradePhase::RollingBack
-        || down.iter().filter(is_broken).count() >= chain.validators.blocking_minority();
+        || down.iter().filter(is_broken).count() >= chain.validators_in_force.blocking_minority();
     if !is_repair || mutant!(RevivalNeedsQuorum) {
         return Vec::new();
     }
@@ -232,7 +235,7 @@ fn awaits_blocks(cluster: &Cluster, upgrade: &Upgrade) -> bool {
             && !runs_other_release(&cluster.kernel, upgrade).contains(label)
     };
     upgrade
-        .revived
+        .nodes_upgraded_without_turn
         .iter()
         .any(|label| cluster.kernel.chain_progress.is_halted() || is_awaited(label))
 }
@@ -241,12 +244,12 @@ fn awaits_blocks(cluster: &Cluster, upgrade: &Upgrade) -> bool {
 /// quorum.
 fn relapse(state: &KernelState, upgrade: &Upgrade, now: Now) -> Option<(NodeId, Setback)> {
     let revived = upgrade
-        .revived
+        .nodes_upgraded_without_turn
         .iter()
         .filter(|label| upgrade.phase.is_active() && state.instance_has_or_gets_seat(label));
     let mut failing = revived.filter_map(|label| {
         let managed =
-            state.fleet.managed().get(label).filter(|managed| {
+            state.managed_nodes.managed().get(label).filter(|managed| {
                 managed.record.last_started_release.as_deref() == upgrade.target()
             })?;
 
@@ -273,22 +276,29 @@ fn relapse(state: &KernelState, upgrade: &Upgrade, now: Now) -> Option<(NodeId, 
     });
 
     // The iterator has this item only if a blocking minority is failing.
-    failing.nth(state.membership.chain()?.validators.blocking_minority() - 1)
+    failing.nth(
+        state
+            .membership
+            .chain()?
+            .validators_in_force
+            .blocking_minority()
+            - 1,
+    )
 }
 
 /// Returns whether the previous release has cost the quorum, so that a rollback would repair
 /// nothing.
 pub(crate) fn is_previous_failing(state: &KernelState, upgrade: &Upgrade, now: Now) -> bool {
-    let failing = state.fleet.managed().values().filter(|managed| {
-        managed.record.last_started_release == upgrade.previous
+    let failing = state.managed_nodes.managed().values().filter(|managed| {
+        managed.record.last_started_release == upgrade.previous_release
             && is_crash_looping(managed, now)
             && state.instance_has_or_gets_seat(&managed.record.label)
     });
-    !upgrade.revived.is_empty()
+    !upgrade.nodes_upgraded_without_turn.is_empty()
         || state
             .membership
             .chain()
-            .is_some_and(|chain| failing.count() >= chain.validators.blocking_minority())
+            .is_some_and(|chain| failing.count() >= chain.validators_in_force.blocking_minority())
 }
 
 /// Returns the stage of the current turn, by the table at the top of this file.
@@ -298,7 +308,7 @@ fn stage_of(
     clock: &TurnClock,
     now: Now,
 ) -> UpgradeTurnStage {
-    let managed = state.fleet.managed().get(&clock.node);
+    let managed = state.managed_nodes.managed().get(&clock.node);
     let Some(managed) = managed.filter(|managed| is_kept_running(state, managed)) else {
         return UpgradeTurnStage::Gone;
     };
@@ -329,7 +339,7 @@ fn stage_of(
         return UpgradeTurnStage::Failed(Setback::ReleaseNotVoting { seconds });
     }
 
-    if let Some((node, since)) = reporting_node.zip(clock.working_since) {
+    if let Some((node, since)) = reporting_node.zip(clock.voting_or_synced_since) {
         let proven_from = since + MIN_VOTING_TIME;
         if is_proven(state, node, proven_from, now) {
             return UpgradeTurnStage::Passed;
@@ -369,10 +379,10 @@ fn is_proven(state: &KernelState, node: &Node, from: Now, now: Now) -> bool {
 /// Returns when the last vote of a validator arrived, as confirmed by more peers than may be
 /// Byzantine. The only validator of a chain is believed.
 fn last_vote(state: &KernelState, key: &PublicKey) -> Option<Now> {
-    let set = &state.membership.chain()?.validators;
+    let set = &state.membership.chain()?.validators_in_force;
     if set.len() == 1 {
         let (at, beat) = state.nodes.by_key(key)?.volatile.last_heartbeat.as_ref()?;
-        return beat.voting.then_some(*at);
+        return beat.is_voting.then_some(*at);
     }
 
     let others = set
@@ -404,13 +414,13 @@ fn last_vote(state: &KernelState, key: &PublicKey) -> Option<Now> {
 /// Returns the newest fork of the chain, if the previous release cannot follow it.
 pub(crate) fn fork_blocking_rollback(state: &KernelState, upgrade: &Upgrade) -> Option<Fork> {
     let fork = state.membership.chain()?.newest_fork();
-    (fork > upgrade.fork).then_some(fork)
+    (fork > upgrade.previous_release_newest_fork).then_some(fork)
 }
 
 /// Returns whether the chain has a parameter record that the previous release cannot follow.
 pub(crate) fn do_params_block_rollback(state: &KernelState, upgrade: &Upgrade) -> bool {
     let chain = state.membership.chain();
-    chain.is_some_and(|chain| state.params_version(chain) > upgrade.params)
+    chain.is_some_and(|chain| state.params_version(chain) > upgrade.previous_release_params_version)
 }
 
 /// Returns a node whose data the previous release cannot read any more, with the format of the
@@ -419,16 +429,16 @@ pub(crate) fn node_with_newer_data_format(
     state: &KernelState,
     upgrade: &Upgrade,
 ) -> Option<(NodeId, u32)> {
-    state.fleet.managed().values().find_map(|managed| {
+    state.managed_nodes.managed().values().find_map(|managed| {
         let record = &managed.record;
-        let is_upgraded = record.last_started_release.as_ref() == Some(&upgrade.release);
+        let is_upgraded = record.last_started_release.as_ref() == Some(&upgrade.target_release);
         let data_format = state
             .nodes
             .node_run_by(&record.label)?
             .record
             .supported_versions
-            .data_format;
-        let is_newer = is_upgraded && data_format > upgrade.data_format;
+            .data_format_version;
+        let is_newer = is_upgraded && data_format > upgrade.previous_release_data_format;
         is_newer.then(|| (record.label.clone(), data_format))
     })
 }

@@ -33,7 +33,7 @@ pub struct ReleaseSetting {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DeclaredRelease {
     seen_releases: Option<SeenReleases>,
-    setting: Option<ReleaseSetting>,
+    runtime_default_release: Option<ReleaseSetting>,
     /// Why the upgrade to a newly declared release has not started.
     upgrade_obstacle: Option<Notice>,
 }
@@ -49,8 +49,14 @@ impl DeclaredRelease {
     /// Returns the release to request from the runtime: `release` if given, or else the baseline.
     /// Returns `None` if the runtime's default will do.
     pub(super) fn for_runtime(&self, release: Option<&str>) -> Option<String> {
-        let runtime_default = self.setting.as_ref().map(|setting| &setting.release);
-        let baseline = self.seen_releases.as_ref().map(|seen| &seen.baseline);
+        let runtime_default = self
+            .runtime_default_release
+            .as_ref()
+            .map(|setting| &setting.release);
+        let baseline = self
+            .seen_releases
+            .as_ref()
+            .map(|seen| &seen.first_seen_release);
         let pinned_baseline = baseline
             .filter(|_| baseline != runtime_default)
             .map(String::as_str);
@@ -60,7 +66,7 @@ impl DeclaredRelease {
 
     /// Returns the release in this process's settings, if the deployment still declares it.
     fn current_release(&self) -> Option<&str> {
-        self.setting
+        self.runtime_default_release
             .as_ref()
             .filter(|setting| setting.is_still_declared)
             .map(|setting| setting.release.as_str())
@@ -70,8 +76,8 @@ impl DeclaredRelease {
     pub(crate) fn settle(&mut self, out: &mut EffectCollector) {
         if let Some((seen, release)) = self.seen_releases.as_ref().zip(self.current_release()) {
             let updated = SeenReleases {
-                baseline: seen.baseline.clone(),
-                settled: release.to_owned(),
+                first_seen_release: seen.first_seen_release.clone(),
+                last_handled_release: release.to_owned(),
             };
             self.store(updated, out);
         }
@@ -93,7 +99,7 @@ impl DeclaredRelease {
 pub(crate) fn follow(upgrader: &mut Upgrader<'_>, setting: ReleaseSetting) {
     let is_forming = upgrader.cluster.kernel.membership.chain().is_none();
     let declared = &mut upgrader.cluster.upgrades.declared_release;
-    declared.setting = Some(setting);
+    declared.runtime_default_release = Some(setting);
     let Some(release) = declared.current_release().map(str::to_owned) else {
         return;
     };
@@ -102,13 +108,13 @@ pub(crate) fn follow(upgrader: &mut Upgrader<'_>, setting: ReleaseSetting) {
     // release has proven itself yet, and the operator must be able to correct a mistyped one.
     let Some(seen) = declared.seen_releases.as_ref().filter(|_| !is_forming) else {
         let first_seen = SeenReleases {
-            baseline: release.clone(),
-            settled: release,
+            first_seen_release: release.clone(),
+            last_handled_release: release,
         };
         declared.store(first_seen, upgrader.effects);
         return;
     };
-    if seen.settled == release {
+    if seen.last_handled_release == release {
         declared.upgrade_obstacle = None;
         return;
     }
@@ -138,8 +144,8 @@ fn start_upgrade(upgrader: &mut Upgrader<'_>, release: String) -> Result<(), Cal
     // Refuse here if the quorum needs every validator. On a halted chain `Upgrader::begin` would
     // imply `--allow-stop`, which only an operator may give.
     if let Some(chain) = upgrader.cluster.kernel.membership.chain() {
-        let validator_count = chain.validators.len();
-        let quorum = chain.validators.quorum();
+        let validator_count = chain.validators_in_force.len();
+        let quorum = chain.validators_in_force.quorum();
         if validator_count <= quorum {
             let quorum_shortfall = QuorumShortfall::Restart {
                 voting_during_restart: validator_count - 1,
@@ -160,10 +166,10 @@ fn start_upgrade(upgrader: &mut Upgrader<'_>, release: String) -> Result<(), Cal
     }
 
     let request = UpgradeRequest {
-        release: release.clone(),
+        target_program_or_image: release.clone(),
         max_unavailable: 1,
         allow_chain_halt: false,
-        node_timeout_s: DEFAULT_NODE_TIMEOUT_S,
+        node_must_vote_within_s: DEFAULT_NODE_TIMEOUT_S,
     };
     let event = upgrader.begin(&request, release)?;
     upgrader.event(event);
@@ -182,11 +188,11 @@ fn has_open_upgrade(cluster: &Cluster) -> bool {
 fn other_releases(cluster: &Cluster, release: &str) -> Vec<String> {
     let upgrades = &cluster.upgrades;
     let seen_releases = upgrades.declared_release.seen_releases.as_ref();
-    let baseline = seen_releases.map(|seen| &seen.baseline);
+    let baseline = seen_releases.map(|seen| &seen.first_seen_release);
 
     let mut releases: Vec<String> = cluster
         .kernel
-        .fleet
+        .managed_nodes
         .managed()
         .values()
         .filter(|managed| managed.should_run())
@@ -202,13 +208,15 @@ fn other_releases(cluster: &Cluster, release: &str) -> Vec<String> {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ReleaseDrift {
     /// The declared release.
-    pub release: String,
+    #[serde(rename = "release")]
+    pub declared_release: String,
     /// The other releases that nodes run.
-    pub running: Vec<String>,
+    #[serde(rename = "running")]
+    pub other_running_releases: Vec<String>,
     /// Why the upgrade has not started; `None` if it was rolled back, or if an operator later
     /// requested another upgrade.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub obstacle: Option<Notice>,
+    #[serde(rename = "obstacle", skip_serializing_if = "Option::is_none")]
+    pub upgrade_obstacle: Option<Notice>,
 }
 
 impl ReleaseDrift {
@@ -221,23 +229,23 @@ impl ReleaseDrift {
         // Mixed releases are expected during an upgrade, unless the declared release is blocked.
         let should_warn = declared.upgrade_obstacle.is_some() || !has_open_upgrade(cluster);
         (should_warn && !running.is_empty()).then(|| Self {
-            release: release.to_owned(),
-            running,
-            obstacle: declared.upgrade_obstacle.clone(),
+            declared_release: release.to_owned(),
+            other_running_releases: running,
+            upgrade_obstacle: declared.upgrade_obstacle.clone(),
         })
     }
 }
 
 impl fmt::Display for ReleaseDrift {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let release = &self.release;
-        let running = self.running.join(", ");
+        let release = &self.declared_release;
+        let running = self.other_running_releases.join(", ");
         write!(
             f,
             "KUBERNETES_IMAGE (in Helm, images.node) is {release}, but nodes run {running}"
         )?;
 
-        match &self.obstacle {
+        match &self.upgrade_obstacle {
             Some(obstacle) => write!(f, "; the upgrade cannot start: {obstacle}"),
             None => write!(
                 f,

@@ -41,7 +41,7 @@ impl Upgrader<'_> {
     /// Stores the upgrade, and asks for a new plan.
     pub(crate) fn put(&mut self, upgrade: Upgrade) {
         self.cluster.upgrades.put(upgrade, self.effects);
-        let now = self.effects.input_time.now;
+        let now = self.effects.input_time.monotonic_now;
         follow_turn(self.cluster, now);
         self.effects.push(Effect::Replan);
     }
@@ -60,24 +60,26 @@ impl Upgrader<'_> {
             UpgradeStep::Restart(node) => return self.restart(upgrade, node),
             UpgradeStep::Revive(node) => return self.revive(upgrade, node),
             UpgradeStep::Passed(node) => {
-                if upgrade.turn.as_ref() == Some(&node) {
+                if upgrade.node_being_upgraded.as_ref() == Some(&node) {
                     self.put(Upgrade {
-                        turn: None,
+                        node_being_upgraded: None,
                         ..upgrade
                     });
                     self.event(UpgradeEvent::NodeUpgraded { node });
                 }
             }
             UpgradeStep::Skip(node) => {
-                if upgrade.turn.as_ref() == Some(&node) {
+                if upgrade.node_being_upgraded.as_ref() == Some(&node) {
                     self.put(Upgrade {
-                        turn: None,
+                        node_being_upgraded: None,
                         ..upgrade
                     });
                 }
             }
             UpgradeStep::Failed { node, why } => {
-                if upgrade.turn.as_ref() == Some(&node) || upgrade.revived.contains(&node) {
+                if upgrade.node_being_upgraded.as_ref() == Some(&node)
+                    || upgrade.nodes_upgraded_without_turn.contains(&node)
+                {
                     self.fail(upgrade, node, why);
                 }
             }
@@ -88,27 +90,27 @@ impl Upgrader<'_> {
 
     /// Starts or continues the turn of a node, and returns the command that stops the node.
     fn restart(&mut self, upgrade: Upgrade, node: NodeId) -> Option<RuntimeCommand> {
-        let managed = self.cluster.kernel.fleet.managed().get(&node)?;
+        let managed = self.cluster.kernel.managed_nodes.managed().get(&node)?;
         let runs_target = managed.record.last_started_release.as_deref() == upgrade.target();
-        let may_start_turn = upgrade.phase.is_active() && upgrade.turn.is_none();
-        let has_turn = upgrade.turn.as_ref() == Some(&node);
+        let may_start_turn = upgrade.phase.is_active() && upgrade.node_being_upgraded.is_none();
+        let has_turn = upgrade.node_being_upgraded.as_ref() == Some(&node);
         if runs_target || !(may_start_turn || has_turn) {
             return None;
         }
 
         if may_start_turn {
             self.put(Upgrade {
-                turn: Some(node.clone()),
+                node_being_upgraded: Some(node.clone()),
                 ..upgrade
             });
             self.event(UpgradeEvent::UpgradeRestarts { node: node.clone() });
         }
 
-        let now = self.effects.input_time.now;
+        let now = self.effects.input_time.monotonic_now;
         follow_turn(self.cluster, now);
         self.cluster.upgrades.note_stop(now);
 
-        let fleet = &mut self.cluster.kernel.fleet;
+        let fleet = &mut self.cluster.kernel.managed_nodes;
         fleet
             .order_stop(&node, self.effects)
             .map(RuntimeCommand::Stop)
@@ -117,19 +119,19 @@ impl Upgrader<'_> {
     /// Gives a failed node of a halted chain the target release without waiting for its turn.
     /// Returns the command that stops the node.
     fn revive(&mut self, mut upgrade: Upgrade, node: NodeId) -> Option<RuntimeCommand> {
-        let managed = self.cluster.kernel.fleet.managed().get(&node)?;
+        let managed = self.cluster.kernel.managed_nodes.managed().get(&node)?;
         let runs_target = managed.record.last_started_release.as_deref() == upgrade.target();
         if !upgrade.phase.is_active() || runs_target {
             return None;
         }
 
-        if !upgrade.revived.contains(&node) {
-            upgrade.revived.push(node.clone());
+        if !upgrade.nodes_upgraded_without_turn.contains(&node) {
+            upgrade.nodes_upgraded_without_turn.push(node.clone());
             self.put(upgrade);
             self.event(UpgradeEvent::UpgradeRestarts { node: node.clone() });
         }
 
-        let fleet = &mut self.cluster.kernel.fleet;
+        let fleet = &mut self.cluster.kernel.managed_nodes;
         fleet.forget_crashes(&node);
         fleet
             .order_stop(&node, self.effects)
@@ -141,7 +143,7 @@ impl Upgrader<'_> {
     fn fail(&mut self, upgrade: Upgrade, node: NodeId, why: Setback) {
         let is_rolling_back = upgrade.phase == UpgradePhase::RollingBack;
         let rollback_obstacle = self.rollback_obstacle(&upgrade, &node);
-        let now = self.effects.input_time.now;
+        let now = self.effects.input_time.monotonic_now;
 
         let must_halt = is_rolling_back
             || rollback_obstacle.is_some()
@@ -150,15 +152,15 @@ impl Upgrader<'_> {
             let (node, why) = rollback_obstacle.unwrap_or((node, why));
             self.put(Upgrade {
                 phase: UpgradePhase::Halted,
-                turn: None,
+                node_being_upgraded: None,
                 // `Upgrade::proven` takes revived nodes as evidence against the previous release.
                 // Nodes that were revived during a rollback are no such evidence.
-                revived: if is_rolling_back {
+                nodes_upgraded_without_turn: if is_rolling_back {
                     Vec::new()
                 } else {
-                    upgrade.revived
+                    upgrade.nodes_upgraded_without_turn
                 },
-                fault: Some((node.clone(), why.clone())),
+                failed_node_and_setback: Some((node.clone(), why.clone())),
                 ..upgrade
             });
             self.event(UpgradeEvent::UpgradeHalted { node, why });
@@ -169,7 +171,7 @@ impl Upgrader<'_> {
         self.cluster.upgrades.reset_clock();
         self.put(Upgrade {
             phase: UpgradePhase::RollingBack,
-            fault: Some((node.clone(), why.clone())),
+            failed_node_and_setback: Some((node.clone(), why.clone())),
             ..upgrade
         });
         self.event(UpgradeEvent::UpgradeFailed { node, why });
@@ -185,11 +187,11 @@ impl Upgrader<'_> {
 
         if let Some((converted_node, found)) = rollout::node_with_newer_data_format(kernel, upgrade)
         {
-            let known = upgrade.data_format;
+            let known = upgrade.previous_release_data_format;
             return Some((converted_node, Setback::DataConverted { found, known }));
         }
         if let Some(fork) = rollout::fork_blocking_rollback(kernel, upgrade) {
-            let known = upgrade.fork;
+            let known = upgrade.previous_release_newest_fork;
             return Some((failed_node.clone(), Setback::ForkActivated { fork, known }));
         }
         rollout::do_params_block_rollback(kernel, upgrade)
@@ -198,12 +200,12 @@ impl Upgrader<'_> {
 
     /// Completes the upgrade or its rollback, if every node runs the target release.
     fn finish(&mut self, upgrade: Upgrade) {
-        let is_done = upgrade.turn.is_none()
+        let is_done = upgrade.node_being_upgraded.is_none()
             && rollout::runs_other_release(&self.cluster.kernel, &upgrade).is_empty();
 
         let (phase, event) = match upgrade.phase {
             UpgradePhase::Upgrading => {
-                let release = upgrade.name.clone();
+                let release = upgrade.requested_release_name.clone();
                 let event = UpgradeEvent::UpgradeCompleted { release };
                 (UpgradePhase::Completed, event)
             }
@@ -234,8 +236,8 @@ impl Upgrader<'_> {
 
         // If the quorum needs every validator, each restart stops the chain. The operator must
         // allow that, unless the chain is already halted.
-        let validator_count = chain.validators.len();
-        let quorum = chain.validators.quorum();
+        let validator_count = chain.validators_in_force.len();
+        let quorum = chain.validators_in_force.quorum();
         let is_halted = kernel.chain_progress.is_halted();
         let restart_stops_chain = validator_count <= quorum;
         let allow_stop = request.allow_chain_halt || (restart_stops_chain && is_halted);
@@ -248,7 +250,7 @@ impl Upgrader<'_> {
             return Err(CallRefusal::UpgradeStopsChain { quorum_shortfall }.into());
         }
 
-        let managed_nodes = kernel.fleet.managed();
+        let managed_nodes = kernel.managed_nodes.managed();
         let node_count = managed_nodes
             .values()
             .filter(|managed| managed.should_run())
@@ -266,12 +268,14 @@ impl Upgrader<'_> {
                 .filter(|managed| managed.should_run())
                 .all(|managed| managed.record.last_started_release.as_ref() == Some(&release));
         if is_already_upgraded {
-            let release = request.release.clone();
+            let release = request.target_program_or_image.clone();
             return Err(CallRefusal::RunsRelease { release }.into());
         }
 
         let upgrade = match open_upgrade {
-            Some(open) if open.release == release && open.phase != UpgradePhase::RollingBack => {
+            Some(open)
+                if open.target_release == release && open.phase != UpgradePhase::RollingBack =>
+            {
                 Upgrade {
                     phase: UpgradePhase::Upgrading,
                     ..open.clone()
@@ -279,7 +283,7 @@ impl Upgrader<'_> {
             }
             // A new upgrade may replace an open one only while the chain is halted.
             Some(open) if !is_halted => {
-                let release = open.name.clone();
+                let release = open.requested_release_name.clone();
                 return Err(CallRefusal::UpgradeUnderWay { release }.into());
             }
             _ => self.new_upgrade(request, release, open_upgrade.is_some()),
@@ -287,19 +291,19 @@ impl Upgrader<'_> {
 
         self.cluster.upgrades.note_request(is_halted);
         self.put(Upgrade {
-            allow_stop,
-            node_timeout: Duration::from_secs(request.node_timeout_s),
+            may_stop_chain: allow_stop,
+            restarted_node_vote_timeout: Duration::from_secs(request.node_must_vote_within_s),
             ..upgrade
         });
         Ok(UpgradeEvent::UpgradeStarted {
-            release: request.release.clone(),
+            release: request.target_program_or_image.clone(),
             nodes: node_count,
         })
     }
 
     /// Returns a new upgrade to `release`. It records what the nodes' current release supports,
     /// which later decides whether a rollback is possible. The caller sets `allow_stop` and
-    /// `node_timeout`.
+    /// `restarted_node_vote_timeout`.
     fn new_upgrade(
         &self,
         request: &UpgradeRequest,
@@ -313,10 +317,12 @@ impl Upgrader<'_> {
             .nodes
             .all()
             .values()
-            .filter(|node| kernel.fleet.managed_of(&node.record).is_some())
+            .filter(|node| kernel.managed_nodes.managed_of(&node.record).is_some())
             .map(|node| node.record.supported_versions)
             .collect();
-        let data_formats = versions.iter().map(|supported| supported.data_format);
+        let data_formats = versions
+            .iter()
+            .map(|supported| supported.data_format_version);
         let forks = versions.iter().map(|supported| supported.newest_fork);
         let params_versions = versions
             .iter()
@@ -326,24 +332,24 @@ impl Upgrader<'_> {
             // After an unfinished upgrade some nodes may run the release that did not work. A
             // rollback leads to the release before that one, so keep the format recorded for it.
             Some(last) if last.phase == UpgradePhase::Halted || replaces_open_upgrade => {
-                last.data_format
+                last.previous_release_data_format
             }
             _ => data_formats.max().unwrap_or_default(),
         };
 
         Upgrade {
-            release,
-            name: request.release.clone(),
-            previous: last_upgrade.and_then(Upgrade::proven).map(str::to_owned),
+            target_release: release,
+            requested_release_name: request.target_program_or_image.clone(),
+            previous_release: last_upgrade.and_then(Upgrade::proven).map(str::to_owned),
             phase: UpgradePhase::Upgrading,
-            allow_stop: false,
-            node_timeout: Duration::ZERO,
-            data_format,
-            fork: forks.max().unwrap_or_default(),
-            params: params_versions.max().unwrap_or_default(),
-            turn: None,
-            fault: None,
-            revived: Vec::new(),
+            may_stop_chain: false,
+            restarted_node_vote_timeout: Duration::ZERO,
+            previous_release_data_format: data_format,
+            previous_release_newest_fork: forks.max().unwrap_or_default(),
+            previous_release_params_version: params_versions.max().unwrap_or_default(),
+            node_being_upgraded: None,
+            failed_node_and_setback: None,
+            nodes_upgraded_without_turn: Vec::new(),
         }
     }
 
@@ -374,7 +380,7 @@ impl Upgrader<'_> {
                     return Err(CallRefusal::NoWayBack {
                         node,
                         current_data_format: found,
-                        newest_rollback_data_format: upgrade.data_format,
+                        newest_rollback_data_format: upgrade.previous_release_data_format,
                     }
                     .into());
                 }
@@ -382,7 +388,7 @@ impl Upgrader<'_> {
                 {
                     return Err(CallRefusal::ForkPreventsRollback {
                         fork,
-                        previous_release_newest_fork: upgrade.fork,
+                        previous_release_newest_fork: upgrade.previous_release_newest_fork,
                     }
                     .into());
                 }
@@ -406,7 +412,7 @@ pub(crate) fn follow_turn(cluster: &mut Cluster, now: Now) {
     let node_in_turn = cluster
         .upgrades
         .last()
-        .and_then(|upgrade| upgrade.turn.as_ref());
+        .and_then(|upgrade| upgrade.node_being_upgraded.as_ref());
     let is_working = node_in_turn.is_some_and(|node| rollout::works_with_target(cluster, node));
 
     // A node cannot prove its release while too few other validators vote, so that time must not
@@ -421,7 +427,7 @@ pub(crate) fn follow_turn(cluster: &mut Cluster, now: Now) {
 fn validate_request(request: &UpgradeRequest) -> Result<(), CallRefusal> {
     let invalid = |field, fault| Err(CallRefusal::Invalid { field, fault });
 
-    let release = &request.release;
+    let release = &request.target_program_or_image;
     if release.is_empty() {
         return invalid("release", RequestFieldFault::Missing);
     }
@@ -438,7 +444,7 @@ fn validate_request(request: &UpgradeRequest) -> Result<(), CallRefusal> {
     }
 
     let (min, max) = NODE_TIMEOUT_S;
-    if !(min..=max).contains(&request.node_timeout_s) {
+    if !(min..=max).contains(&request.node_must_vote_within_s) {
         let fault = RequestFieldFault::Count {
             min: min as usize,
             max: max as usize,

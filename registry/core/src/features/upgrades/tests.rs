@@ -35,7 +35,7 @@ fn nodes_are_upgraded_one_at_a_time_and_the_leader_last() {
     let expected = [4_u64, 3, 2, 1].map(|node| (node, Some("good".to_owned())));
     assert_eq!(network.restarts, expected);
     assert_eq!(network.least_voting, 3);
-    let shown = network.status().upgrade.unwrap();
+    let shown = network.status().latest_upgrade.unwrap();
     assert_eq!(
         (
             shown.upgraded_count,
@@ -72,8 +72,12 @@ fn a_bad_release_is_rolled_back_at_the_first_node() {
         let expected = [(4_u64, Some(release.to_owned())), (4, None)];
         assert_eq!(network.restarts, expected, "{release}");
         assert_eq!(network.least_voting, 3, "{release}");
-        let shown = network.status().upgrade.unwrap();
-        assert_eq!(shown.fault.unwrap().code, fault, "{release}");
+        let shown = network.status().latest_upgrade.unwrap();
+        assert_eq!(
+            shown.rollback_or_halt_reason.unwrap().code,
+            fault,
+            "{release}"
+        );
     }
 }
 
@@ -102,7 +106,12 @@ fn a_fork_prevents_rollback_to_a_release_that_lacks_it() {
     network.run(LONG, |network| {
         network.phase() == Some(UpgradePhase::RolledBack)
     });
-    let fault = network.status().upgrade.unwrap().fault.unwrap();
+    let fault = network
+        .status()
+        .latest_upgrade
+        .unwrap()
+        .rollback_or_halt_reason
+        .unwrap();
     assert_eq!(fault.code, "release_incompatible");
 }
 
@@ -129,7 +138,7 @@ fn a_parameter_change_needs_a_supporting_release_and_prevents_rollback() {
     assert_eq!(code(network.set_gas_limit(gas, soon)), "params_too_soon");
     assert_eq!(code(network.set_gas_limit(None, None)), signed);
     network.carry();
-    let first = network.status().params.unwrap().in_force;
+    let first = network.status().params.unwrap().params_in_force;
     assert_ne!(Some(first.gas_limit), gas);
 
     assert_eq!(code(network.set_gas_limit(gas, Some(100_000))), signed);
@@ -151,7 +160,10 @@ fn a_parameter_change_needs_a_supporting_release_and_prevents_rollback() {
     network.restart_registry();
     let params = network.status().params.unwrap();
     assert_eq!(
-        (Some(params.in_force.gas_limit), params.scheduled_params),
+        (
+            Some(params.params_in_force.gas_limit),
+            params.scheduled_params
+        ),
         (gas, None)
     );
     assert_eq!(params.warnings[0].code, "slow_blocks");
@@ -253,7 +265,7 @@ fn an_operator_can_pause_resume_and_abort_an_upgrade() {
     for _ in 0..100 {
         network.pass();
     }
-    let shown = network.status().upgrade.unwrap();
+    let shown = network.status().latest_upgrade.unwrap();
     assert_eq!(
         (shown.upgraded_count, shown.node_being_upgraded),
         (2, None),
@@ -307,8 +319,11 @@ fn a_node_whose_data_was_converted_is_not_rolled_back() {
         network.phase() == Some(UpgradePhase::Halted)
     });
     assert_eq!(network.restarts, [(4_u64, Some("converts".to_owned()))]);
-    let shown = network.status().upgrade.unwrap();
-    assert_eq!(shown.fault.unwrap().code, "data_converted");
+    let shown = network.status().latest_upgrade.unwrap();
+    assert_eq!(
+        shown.rollback_or_halt_reason.unwrap().code,
+        "data_converted"
+    );
     assert_eq!(code(network.change(UpgradeDecision::Abort)), "no_way_back");
 }
 
@@ -387,7 +402,7 @@ fn a_restarted_registry_shows_nodes_as_never_seen() {
     let mut network = Network::new(4);
     network.restart_registry();
     assert_eq!(
-        network.status().nodes[&NodeId::numbered(1)].last_seen,
+        network.status().nodes[&NodeId::numbered(1)].last_heartbeat_at,
         "1970-01-01T00:00:00Z"
     );
 }

@@ -48,7 +48,7 @@ pub(crate) struct Rollout {
     /// turn, because they are down and the chain is halted.
     pub(crate) nodes_to_revive: Vec<NodeId>,
     /// Whether nodes were revived, and no block has proven their release yet.
-    pub(crate) is_revival_unproven: bool,
+    pub(crate) awaits_block_after_revival: bool,
     /// A revived node that has failed with the target release too.
     pub(crate) failed_revived_node: Option<(NodeId, Setback)>,
 }
@@ -137,7 +137,7 @@ pub(crate) fn roll_out(view: PlanContext<'_>, rollout: Option<&Rollout>, plan: &
             .iter()
             .find(|instance| instance.label == turn.node),
         None if !rollout.phase.is_active() => return,
-        None if rollout.is_revival_unproven => {
+        None if rollout.awaits_block_after_revival => {
             plan.wait_reasons.push(PlanWaitReason::Upgrade(
                 UpgradeWaitReason::UpgradeNeedsBlocks,
             ));
@@ -182,7 +182,7 @@ enum RestartCost {
 fn restart_cost(view: PlanContext<'_>, instance: &ObservedInstance) -> RestartCost {
     // A registry that has just started does not know yet which validators vote, so it assumes that
     // all of them do.
-    let knows_voters = view.now >= view.observed.rules.timings.unhealthy_after;
+    let knows_voters = view.now >= view.observed.rules.timings.unhealthy_after_silence;
 
     let seats = &view.observed.seats;
     match seats.iter().find(|seat| runs_as(seat, &instance.label)) {
@@ -240,8 +240,8 @@ fn reason_to_wait(
             .any(|other| other.label == *label && other.hung_since.is_some()),
         _ => true,
     };
-    let is_busy = observed.pending_change.is_some()
-        || !view.permits.allows(AutomaticOperation::Upgrade)
+    let is_busy = observed.pending_epoch_change.is_some()
+        || !view.operation_permits.allows(AutomaticOperation::Upgrade)
         || spares::is_syncing(view, &instance.label)
         || plan.actions.iter().any(blocks_upgrade);
     if is_busy && !mutant!(UpgradeBesideChange) {

@@ -18,9 +18,11 @@ use crate::types::{instance::CrashCause, plan::QuorumShortfall};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SeenReleases {
     /// The first value. Nodes that no upgrade has touched run this release.
-    pub baseline: String,
+    #[serde(rename = "baseline")]
+    pub first_seen_release: String,
     /// The last value that was handled: its upgrade was started, or it needed none.
-    pub settled: String,
+    #[serde(rename = "settled")]
+    pub last_handled_release: String,
 }
 
 /// Limit on the length of a release's name, in bytes. It equals the longest path on Linux.
@@ -37,34 +39,42 @@ const MIN_ROLLBACK_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upgrade {
     /// The release, as the runtime starts it.
-    pub release: String,
+    #[serde(rename = "release")]
+    pub target_release: String,
     /// The release, as the operator named it.
-    pub name: String,
+    #[serde(rename = "name")]
+    pub requested_release_name: String,
     /// The previous release, to which a rollback returns; `None` for the release of the settings.
-    pub previous: Option<String>,
+    #[serde(rename = "previous")]
+    pub previous_release: Option<String>,
     /// The phase of the upgrade.
     pub phase: UpgradePhase,
     /// Whether the chain may stop while a validator is restarted.
-    pub allow_stop: bool,
+    #[serde(rename = "allow_stop")]
+    pub may_stop_chain: bool,
     /// Time in which a restarted node must vote.
-    pub node_timeout: Duration,
+    #[serde(rename = "node_timeout")]
+    pub restarted_node_vote_timeout: Duration,
     /// Newest format of a data directory that the previous release supports, according to the
     /// registrations of its nodes.
-    pub data_format: u32,
+    #[serde(rename = "data_format")]
+    pub previous_release_data_format: u32,
     /// Newest fork of Ethereum that the previous release can follow when a record activates it.
-    #[serde(default)]
-    pub fork: Fork,
+    #[serde(rename = "fork", default)]
+    pub previous_release_newest_fork: Fork,
     /// Version of the parameter records that the previous release can follow.
-    #[serde(default)]
-    pub params: u32,
+    #[serde(rename = "params", default)]
+    pub previous_release_params_version: u32,
     /// The managed node whose turn it is.
-    pub turn: Option<NodeId>,
+    #[serde(rename = "turn")]
+    pub node_being_upgraded: Option<NodeId>,
     /// The node that did not vote, and why.
-    pub fault: Option<(NodeId, Setback)>,
+    #[serde(rename = "fault")]
+    pub failed_node_and_setback: Option<(NodeId, Setback)>,
     /// Nodes that were down while the chain was halted, and so get the target release at once,
     /// without a turn.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub revived: Vec<NodeId>,
+    #[serde(rename = "revived", default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes_upgraded_without_turn: Vec<NodeId>,
 }
 
 impl Upgrade {
@@ -72,10 +82,10 @@ impl Upgrade {
     pub fn target(&self) -> Option<&str> {
         match self.phase {
             UpgradePhase::Upgrading | UpgradePhase::Paused | UpgradePhase::Completed => {
-                Some(&self.release)
+                Some(&self.target_release)
             }
             UpgradePhase::RollingBack | UpgradePhase::RolledBack | UpgradePhase::Halted => {
-                self.previous.as_deref()
+                self.previous_release.as_deref()
             }
         }
     }
@@ -83,22 +93,22 @@ impl Upgrade {
     /// Returns the time in which a restarted node must vote.
     pub(crate) fn turn_timeout(&self) -> Duration {
         match self.phase {
-            UpgradePhase::RollingBack => self.node_timeout.max(MIN_ROLLBACK_TIMEOUT),
-            _ => self.node_timeout,
+            UpgradePhase::RollingBack => self.restarted_node_vote_timeout.max(MIN_ROLLBACK_TIMEOUT),
+            _ => self.restarted_node_vote_timeout,
         }
     }
 
     /// Returns the release for a new node, which is one that has worked on other nodes.
     pub(crate) fn proven(&self) -> Option<&str> {
         match self.phase {
-            UpgradePhase::Completed => Some(&self.release),
+            UpgradePhase::Completed => Some(&self.target_release),
             // Nodes had to be revived, so the previous release has halted the chain.
             UpgradePhase::Upgrading | UpgradePhase::Paused | UpgradePhase::Halted
-                if !self.revived.is_empty() =>
+                if !self.nodes_upgraded_without_turn.is_empty() =>
             {
-                Some(&self.release)
+                Some(&self.target_release)
             }
-            _ => self.previous.as_deref(),
+            _ => self.previous_release.as_deref(),
         }
     }
 }

@@ -49,7 +49,7 @@ impl<'a> Cluster<'a> {
 
     /// After five seconds, these validators report their longest waits.
     pub(crate) fn round(&mut self, waits: &[(u8, Option<u32>)]) {
-        self.life.at.now += Duration::from_secs(5);
+        self.life.at.monotonic_now += Duration::from_secs(5);
         self.life.at.wall_ms += 5_000;
         for &(i, wait) in waits {
             let seq = &mut self.seq[usize::from(i)];
@@ -114,7 +114,7 @@ impl<'a> Cluster<'a> {
     }
 
     pub(crate) fn restart_registry(&mut self) {
-        self.life.at.now = Now::ZERO;
+        self.life.at.monotonic_now = Now::ZERO;
         let stored = self.life.disk.stored.clone();
         let opened = RegistryCore::open(stored, settings(), StartId([2; 16]), self.life.at);
         self.life.core = self.life.disk.settle(opened.unwrap()).unwrap();

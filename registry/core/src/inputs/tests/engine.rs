@@ -39,7 +39,11 @@ fn without_the_lease_nothing_is_started_or_signed() {
         assert_eq!(life.register(i).unwrap().genesis, None, "node {i}");
     }
     let codes = |life: &Life<'_>| {
-        let obstacles = life.core.views().obstacles(life.at.now).into_iter();
+        let obstacles = life
+            .core
+            .views()
+            .obstacles(life.at.monotonic_now)
+            .into_iter();
         obstacles.map(|notice| notice.code).collect::<Vec<_>>()
     };
     assert_eq!(codes(&life), ["no_lease"]);
@@ -57,7 +61,7 @@ fn a_record_that_raises_the_quorum_is_signed_only_after_the_disruption_budget_is
         life.register(i).unwrap();
     }
     let chain = life.core.state().membership.chain().unwrap();
-    let mut members = chain.validators.members().to_vec();
+    let mut members = chain.validators_in_force.members().to_vec();
     let mut fifth = members[0].clone();
     fifth.public_key = key(5).public();
     fifth.node_id = NodeId::numbered(5);
@@ -66,7 +70,7 @@ fn a_record_that_raises_the_quorum_is_signed_only_after_the_disruption_budget_is
         let budget = life.core.views().disruption_budget();
         life.input(|core, at| core.runtime().disruption_budget_applied(at, budget.clone()))
             .unwrap();
-        budget.min_available
+        budget.min_available_validators
     };
     let propose = |life: &mut Life<'_>| {
         let node = NodeId::numbered(5);
@@ -106,7 +110,7 @@ fn a_change_planned_under_the_lease_is_not_signed_after_the_lease_expires() {
     life.input(|core, at| core.runtime().disruption_budget_applied(at, budget))
         .unwrap();
     let chain = life.core.state().membership.chain().unwrap();
-    let mut members = chain.validators.members().to_vec();
+    let mut members = chain.validators_in_force.members().to_vec();
     members.rotate_left(1);
     let propose = |life: &mut Life<'_>| {
         let (members, why) = (members.clone(), SeatChange::Renumbered);

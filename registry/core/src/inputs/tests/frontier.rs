@@ -78,7 +78,7 @@ fn ask(site: &mut Site<'_>, signed: VerifiedCaller) -> Result<FrontierResponse, 
     };
     site.input(|core, at| InputOutcome {
         effects: Vec::new(),
-        answer: core.nodes().frontier(at.now, signed, request),
+        answer: core.nodes().frontier(at.monotonic_now, signed, request),
     })
 }
 
@@ -143,8 +143,8 @@ fn requests_for_the_chains_highest_proven_position_are_rate_limited_per_key() {
 /// Lets the archiver report that the chain was restored elsewhere.
 fn archive_moves_on(site: &mut Site<'_>) {
     let end = BackupArchiveEnd {
-        timeline: Epoch(0),
-        certificate: None,
+        certificate_timeline_start_epoch: Epoch(0),
+        certificate_nearest_registry_epoch: None,
         frontier: Some(Frontier::new(LATER, Height(9)).with_timeline(LATER)),
         frontier_validators: Vec::new(),
         frontier_certificate: None,
@@ -227,7 +227,8 @@ fn approvals_name_their_purpose(settings: CoreSettings) {
         let approvals: Vec<Approval> = (1..=signers).map(approve).collect();
 
         let authorities = chain.authorities();
-        let is_forced = authorities.accepts_loss(&reference, &chain.validators, &approvals);
+        let is_forced =
+            authorities.accepts_loss(&reference, &chain.validators_in_force, &approvals);
         assert_eq!(is_forced, forces, "{decision:?}");
 
         let request = DisownTimelineRequest {
@@ -261,7 +262,7 @@ fn offline_key_approvals_to_abandon_a_chain_branch_cover_no_other_branch_or_forc
     let template = json!({ "config": chain_config(7), "axolotl": { "offlineKeys": offline } });
 
     approvals_name_their_purpose(CoreSettings {
-        genesis: GenesisTemplate::parse(template.to_string().as_bytes()).unwrap(),
+        genesis_template: GenesisTemplate::parse(template.to_string().as_bytes()).unwrap(),
         ..settings()
     });
 }

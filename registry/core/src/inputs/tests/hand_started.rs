@@ -84,11 +84,11 @@ impl<'a> Site<'a> {
     ) -> Result<RegisterResponse, CallError> {
         let request = json!({
             "node_id": label(as_node), "volume_id": VolumeId([node; 16]), "incarnation": incarnation,
-            "process": ProcessId([self.life.at.now.as_secs() as u8; 16]), "addresses": [format!("/dns4/m{machine}/tcp/{node}")],
+            "process": ProcessId([self.life.at.monotonic_now.as_secs() as u8; 16]), "addresses": [format!("/dns4/m{machine}/tcp/{node}")],
             "http_url": "http://node:1", "rpc_url": "http://node:2", "versions": SupportedVersions::of_this_program(1),
         });
         let (request, signed) = (serde_json::from_value(request).unwrap(), self.signed(node));
-        let token = self.core().state().tokens.join_token().cloned();
+        let token = self.core().state().admission_tokens.join_token().cloned();
         let response =
             self.input(|core, at| core.nodes().register(at, signed, token.as_ref(), &request))?;
         self.running.insert(node, incarnation);
@@ -126,7 +126,7 @@ impl<'a> Site<'a> {
     /// Lets time pass, with a heartbeat of each running node every five seconds.
     pub(crate) fn pass(&mut self, seconds: u64) {
         for _ in 0..seconds / 5 {
-            self.life.at.now += Duration::from_secs(5);
+            self.life.at.monotonic_now += Duration::from_secs(5);
             self.life.at.wall_ms += 5_000;
             for (node, incarnation) in self.running.clone() {
                 let signed = self.signed(node);

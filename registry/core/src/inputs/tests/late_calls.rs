@@ -66,16 +66,16 @@ fn remove(number: u64) -> PlanAction {
 fn kept(ordered: Option<KeptStep>, release: Release) -> KeptData {
     KeptData {
         node: node(5),
-        voted: true,
-        conflict: false,
-        head: axolotl_common::Height(9),
-        oldest: axolotl_common::Height(1),
-        removed_ms: 0,
-        key_destroyed: false,
-        release,
-        archive: false,
-        ordered,
-        disk: None,
+        was_validator: true,
+        contradicts_authority_record: false,
+        head_height: axolotl_common::Height(9),
+        oldest_held_height: axolotl_common::Height(1),
+        removed_at_unix_ms: 0,
+        is_key_destroyed: false,
+        operator_release_state: release,
+        was_archive_node: false,
+        ordered_step: ordered,
+        file_system_id: None,
     }
 }
 
@@ -91,7 +91,7 @@ fn a_node_that_registers_during_its_removal_is_not_a_candidate_for_the_validator
         machine.push(instance(5, 1));
         let mut life = successor(&mut disk, &machine);
         life.register(5).unwrap();
-        let observed = snapshot::observe(life.core.state(), life.at.now, None);
+        let observed = snapshot::observe(life.core.state(), life.at.monotonic_now, None);
         assert_eq!(observed.candidates.len(), candidates, "{removing:?}");
     }
 }
@@ -143,7 +143,7 @@ fn a_stop_ordered_before_a_registry_restart_is_not_mistaken_for_a_manual_stop() 
         };
         life.input(|core, at| core.runtime().instance_changed(at, ended))
             .unwrap();
-        let managed = &life.core.state().fleet.managed()[&label];
+        let managed = &life.core.state().managed_nodes.managed()[&label];
         assert_eq!(managed.should_run(), is_wanted, "{label}");
         assert_eq!(
             managed.record.stop_ordered_instance_handle, None,
@@ -214,7 +214,8 @@ fn an_erase_order_survives_a_restart_and_only_the_process_that_gave_it_withdraws
             .removed_nodes_kept_data
             .insert(node(5), data.clone());
         let mut life = successor(&mut disk, &machine);
-        let ordered = |life: &Life<'_>| life.disk.stored.removed_nodes_kept_data[&node(5)].ordered;
+        let ordered =
+            |life: &Life<'_>| life.disk.stored.removed_nodes_kept_data[&node(5)].ordered_step;
         assert_eq!(begin(&mut life, erase()).is_some(), is_due, "{data:?}");
         assert_eq!(ordered(&life), is_due.then_some(KeptStep::Erase));
         life.input(|core, at| core.runtime().disposal_failed(at, &node(5)))

@@ -22,7 +22,7 @@ fn founders() -> Vec<FoundingOwner> {
 pub(crate) fn owned_settings() -> CoreSettings {
     let template = json!({ "config": chain_config(7), "axolotl": { "owners": founders() } });
     CoreSettings {
-        genesis: GenesisTemplate::parse(template.to_string().as_bytes()).unwrap(),
+        genesis_template: GenesisTemplate::parse(template.to_string().as_bytes()).unwrap(),
         ..settings()
     }
 }

@@ -40,7 +40,7 @@ fn names_a_record(sent: &[SignedDirective]) -> bool {
 /// Returns the settings of a registry whose authority key lies outside.
 fn outside() -> CoreSettings {
     CoreSettings {
-        authority: AuthoritySigner::Outside(key(99).public()),
+        authority_signer: AuthoritySigner::Outside(key(99).public()),
         ..settings()
     }
 }
@@ -52,16 +52,22 @@ fn propose(life: &mut Life<'_>) -> (Epoch, Vec<u8>) {
     for i in 1..=NODES {
         life.register(i).unwrap();
     }
-    assert_eq!(life.core.signing().unsigned_record(life.at.now), None);
+    assert_eq!(
+        life.core.signing().unsigned_record(life.at.monotonic_now),
+        None
+    );
     let chain = life.core.state().membership.chain().unwrap();
-    let mut members = chain.validators.members().to_vec();
+    let mut members = chain.validators_in_force.members().to_vec();
     members.rotate_left(1);
     life.input(|core, at| {
         core.reconciler()
             .propose_members(at, members, SeatChange::Renumbered)
     })
     .unwrap();
-    life.core.signing().unsigned_record(life.at.now).unwrap()
+    life.core
+        .signing()
+        .unsigned_record(life.at.monotonic_now)
+        .unwrap()
 }
 
 fn disk() -> Disk {
@@ -82,20 +88,26 @@ fn a_record_is_sent_to_nodes_only_after_the_external_authority_key_signs_it() {
 
     // The next process asks for the same signature, and takes no other.
     let mut life = Life::start_with(&mut disk, 2, outside()).unwrap();
-    let waiting = life.core.signing().unsigned_record(life.at.now);
+    let waiting = life.core.signing().unsigned_record(life.at.monotonic_now);
     assert_eq!(waiting, Some((number, message.clone())));
     for (signer, is_taken) in [(1, false), (99, true)] {
         let signature = key(signer).sign(&message);
         life.input(|core, at| core.signing().add_signature(at, number, signature))
             .unwrap();
         assert_eq!(
-            life.core.signing().unsigned_record(life.at.now).is_none(),
+            life.core
+                .signing()
+                .unsigned_record(life.at.monotonic_now)
+                .is_none(),
             is_taken
         );
         assert_eq!(names_a_record(&sent_first(&mut life)), is_taken);
     }
     let mut life = Life::start_with(&mut disk, 3, outside()).unwrap();
-    assert_eq!(life.core.signing().unsigned_record(life.at.now), None);
+    assert_eq!(
+        life.core.signing().unsigned_record(life.at.monotonic_now),
+        None
+    );
 }
 
 #[test]
@@ -103,11 +115,15 @@ fn an_epoch_record_that_is_signed_too_late_is_not_sent_to_nodes() {
     let mut disk = disk();
     let mut life = Life::start_with(&mut disk, 1, outside()).unwrap();
     let (number, message) = propose(&mut life);
-    life.at.now += Duration::from_secs(60);
+    life.at.monotonic_now += Duration::from_secs(60);
     let signature = key(99).sign(&message);
     life.input(|core, at| core.signing().add_signature(at, number, signature))
         .unwrap();
     assert!(!names_a_record(&sent_first(&mut life)));
-    assert_eq!(disk.stored.epoch_state.pending, None);
-    assert!(!disk.stored.epoch_records[&number].signature.is_missing());
+    assert_eq!(disk.stored.epoch_state.pending_epoch, None);
+    assert!(
+        !disk.stored.epoch_records[&number]
+            .authority_signature
+            .is_missing()
+    );
 }

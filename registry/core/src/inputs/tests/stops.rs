@@ -62,7 +62,7 @@ fn validators_that_are_stopped_together_are_not_replaced() {
     for index in 0..3 {
         exit(&mut cluster, index);
     }
-    cluster.life.at.now += 2 * EXIT_TIMEOUT;
+    cluster.life.at.monotonic_now += 2 * EXIT_TIMEOUT;
     assert!(!plans_a_spawn(&mut cluster), "all are stopped");
 }
 

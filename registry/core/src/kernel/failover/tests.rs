@@ -9,9 +9,9 @@ use crate::types::recovery_state::RecoveryIntent;
 fn position(last_write: Revision) -> StorePosition {
     StorePosition {
         etcd_cluster_id: 7,
-        created_ms: 100,
+        store_created_unix_ms: 100,
         last_write_revision: last_write,
-        has_chain: true,
+        has_genesis: true,
     }
 }
 
@@ -97,11 +97,11 @@ fn a_replica_refuses_a_rolled_back_store_and_keeps_its_record_of_the_newer_one()
             },
         ),
         (
-            other(|found| found.created_ms = 99),
+            other(|found| found.store_created_unix_ms = 99),
             StoreRollback::Superseded,
         ),
         (
-            other(|found| (found.has_chain, found.created_ms) = (false, 101)),
+            other(|found| (found.has_genesis, found.store_created_unix_ms) = (false, 101)),
             StoreRollback::ChainMissing,
         ),
     ];
@@ -118,7 +118,7 @@ fn a_replica_accepts_a_store_moved_to_another_etcd_cluster_but_distrusts_its_lea
     let mut witness = after(&[(0, 5), (1, 6)]);
     let moved = StorePosition {
         etcd_cluster_id: 8,
-        created_ms: 101,
+        store_created_unix_ms: 101,
         ..position(2)
     };
     assert_eq!(witness.observe(moved, 2_000..2_000), Ok(()));
@@ -129,7 +129,7 @@ fn a_replica_accepts_a_store_moved_to_another_etcd_cluster_but_distrusts_its_lea
 fn a_replica_campaigns_without_delay_if_the_store_has_no_chain() {
     let mut witness = StoreRollbackWitness::default();
     let empty = StorePosition {
-        has_chain: false,
+        has_genesis: false,
         ..position(1)
     };
     witness.observe(empty, 0..0).unwrap();
@@ -146,7 +146,7 @@ fn an_open_recovery_is_suspended_if_the_replica_does_not_trust_the_lease() {
     let open = idle.with_intent(RecoveryIntent {
         ballot: idle.next_ballot(start),
         seal_through_epoch: Epoch(0),
-        has_ordered_seal: true,
+        has_ordered_validators_to_seal: true,
         is_checking_for_unsealed_quorum: false,
         assumes_honest_survivors: false,
         accepts_block_loss: false,

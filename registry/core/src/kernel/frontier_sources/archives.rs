@@ -105,13 +105,14 @@ impl BackupArchiveReports {
         self.ends_by_location_hash
             .values()
             .filter_map(|end| end.frontier)
-            .any(|frontier| frontier.timeline == Some(timeline))
+            .any(|frontier| frontier.timeline_start_epoch == Some(timeline))
     }
 
     /// Returns an archive that shows that the store's epoch has ended.
     pub(crate) fn ahead_of(&self, chain: &TrackedChain) -> Option<&BackupArchiveEnd> {
         self.ends_by_location_hash.values().find(|end| {
-            has_passed(end, chain, chain.validators.epoch()) && !mutant!(LaterArchiveIgnored)
+            has_passed(end, chain, chain.validators_in_force.epoch())
+                && !mutant!(LaterArchiveIgnored)
         })
     }
 
@@ -136,14 +137,19 @@ impl BackupArchiveReports {
             .filter(|end| chain.has_named(key) || end.frontier_validators.contains(key));
 
         ends.flat_map(|end| {
-            let is_of_later_epoch =
-                |certificate: &&CommitCertificate| certificate.epoch > chain.validators.epoch();
+            let is_of_later_epoch = |certificate: &&CommitCertificate| {
+                certificate.epoch > chain.validators_in_force.epoch()
+            };
 
-            let near_store_epoch = end.certificate.as_ref().filter(|certificate| {
-                let is_on_same_timeline = end.timeline == chain.timeline();
-                end.differs_from_nodes_at_height.is_some()
-                    || (is_of_later_epoch(certificate) && is_on_same_timeline)
-            });
+            let near_store_epoch =
+                end.certificate_nearest_registry_epoch
+                    .as_ref()
+                    .filter(|certificate| {
+                        let is_on_same_timeline =
+                            end.certificate_timeline_start_epoch == chain.timeline();
+                        end.differs_from_nodes_at_height.is_some()
+                            || (is_of_later_epoch(certificate) && is_on_same_timeline)
+                    });
             let at_frontier = end
                 .frontier_certificate
                 .as_ref()
@@ -163,7 +169,8 @@ pub(crate) fn has_passed(end: &BackupArchiveEnd, chain: &TrackedChain, epoch: Ep
 
     // The store does not know the timeline of an epoch above its own.
     let site_position = Frontier {
-        timeline: (epoch <= chain.validators.epoch()).then(|| chain.timeline()),
+        timeline_start_epoch: (epoch <= chain.validators_in_force.epoch())
+            .then(|| chain.timeline()),
         ..Frontier::new(epoch, Height(0))
     };
     let is_archive_ahead = matches!(

@@ -43,9 +43,9 @@ pub(crate) enum HeadContradiction {
 pub(crate) struct EpochCertificates {
     highest_certificate: Option<HighestCertificate>,
     /// Whether the store holds the current value of `highest_certificate`.
-    is_highest_stored: bool,
+    is_highest_certificate_stored: bool,
     /// The earliest time at which `highest_certificate` may be written again.
-    next_write_at: Now,
+    next_certificate_write_at: Now,
     epoch_end_certificates: BTreeMap<Epoch, EpochEnd>,
     /// Ended epochs whose last certificate is unconfirmed, each with the nodes that have answered.
     responders_by_unconfirmed_end: BTreeMap<Epoch, BTreeSet<PublicKey>>,
@@ -62,8 +62,8 @@ impl EpochCertificates {
     ) -> Self {
         Self {
             highest_certificate: highest,
-            is_highest_stored: true,
-            next_write_at: Now::ZERO,
+            is_highest_certificate_stored: true,
+            next_certificate_write_at: Now::ZERO,
             epoch_end_certificates: epoch_ends,
             responders_by_unconfirmed_end: BTreeMap::new(),
             epoch_ends_examined_below: Epoch(0),
@@ -169,7 +169,7 @@ impl EpochCertificates {
                     .or_default();
             }
         }
-        self.epoch_ends_examined_below = chain.validators.epoch();
+        self.epoch_ends_examined_below = chain.validators_in_force.epoch();
     }
 
     /// Makes `certificate` the highest one if it is valid and higher. Then stores the highest
@@ -187,12 +187,12 @@ impl EpochCertificates {
                 timeline_first_epoch: chain.timeline(),
                 certificate,
             });
-            self.is_highest_stored = false;
+            self.is_highest_certificate_stored = false;
 
             // If the replaced certificate belongs to an ended epoch, keep it as the provisional end
             // of that epoch, until the nodes report the epoch's actual last certificate.
             if let Some(HighestCertificate { certificate, .. }) = replaced
-                && certificate.epoch < chain.validators.epoch()
+                && certificate.epoch < chain.validators_in_force.epoch()
                 && !self.epoch_end_certificates.contains_key(&certificate.epoch)
             {
                 let provisional_end = EpochEnd {
@@ -204,13 +204,13 @@ impl EpochCertificates {
         }
 
         if let Some(highest) = &self.highest_certificate
-            && !self.is_highest_stored
-            && out.input_time.now >= self.next_write_at
+            && !self.is_highest_certificate_stored
+            && out.input_time.monotonic_now >= self.next_certificate_write_at
             && !mutant!(CertificateNotStored)
         {
             out.persist(StoreWrite::HighestCertificate(highest.clone()));
-            self.is_highest_stored = true;
-            self.next_write_at = out.input_time.now + WRITE_INTERVAL;
+            self.is_highest_certificate_stored = true;
+            self.next_certificate_write_at = out.input_time.monotonic_now + WRITE_INTERVAL;
         }
     }
 
@@ -222,7 +222,7 @@ impl EpochCertificates {
             .is_none_or(|highest| Frontier::from(certificate).is_beyond(&highest.into()));
         is_higher
             && certificate
-                .verify(&chain.genesis_document.chain(), &chain.validators)
+                .verify(&chain.genesis_document.chain(), &chain.validators_in_force)
                 .is_ok()
     }
 
@@ -244,7 +244,8 @@ impl EpochCertificates {
         }
 
         responders.insert(key);
-        let is_last = responders.len() >= chain.min_credible_reports(chain.validators.len());
+        let is_last =
+            responders.len() >= chain.min_credible_reports(chain.validators_in_force.len());
         if is_last {
             self.responders_by_unconfirmed_end.remove(&epoch);
         }
@@ -291,9 +292,11 @@ impl EpochCertificates {
             .epoch_records
             .range(epoch..)
             .map(|(_, signed)| &signed.record)
-            .take_while(|record| record.number <= chain.validators.epoch())
+            .take_while(|record| record.number <= chain.validators_in_force.epoch())
             .filter(|record| record.number > epoch && record.kind.takes_effect_between_blocks())
-            .find(|record| contradicts_head(Frontier::new(record.number, record.base_height)));
+            .find(|record| {
+                contradicts_head(Frontier::new(record.number, record.starts_after_height))
+            });
         if recovery_below_head.is_some_and(|record| record.kind != RecordKind::Recovery) {
             return Some(HeadContradiction::Abandoned);
         }

@@ -49,7 +49,9 @@ pub(crate) struct StateChangeAnnouncer<'a> {
 impl StateChangeAnnouncer<'_> {
     /// Emits the events, and returns the liveness verdicts on which they are based.
     pub(crate) fn announce(&mut self) -> LivenessVerdicts {
-        let verdicts = self.state.liveness_verdicts(self.out.input_time.now);
+        let verdicts = self
+            .state
+            .liveness_verdicts(self.out.input_time.monotonic_now);
 
         self.announce_node_states(&verdicts);
         self.announce_missing_votes(&verdicts);
@@ -73,7 +75,7 @@ impl StateChangeAnnouncer<'_> {
 
     /// Reports each node whose state has changed, and the number of nodes in each state.
     fn announce_node_states(&mut self, verdicts: &LivenessVerdicts) {
-        let now = self.out.input_time.now;
+        let now = self.out.input_time.monotonic_now;
         self.last_announced
             .node_states
             .retain(|label, _| verdicts.contains_key(label));
@@ -85,7 +87,9 @@ impl StateChangeAnnouncer<'_> {
             // The fleet resets a node's crash back-off once the node has been healthy for a while.
             if let Some(node) = self.state.nodes.all().get(label) {
                 let is_healthy = verdict.state == NodeState::Healthy;
-                self.state.fleet.note_health(&node.record, is_healthy, now);
+                self.state
+                    .managed_nodes
+                    .note_health(&node.record, is_healthy, now);
             }
 
             let previous_state = self
@@ -131,7 +135,7 @@ impl StateChangeAnnouncer<'_> {
 
     /// Reports the validators whose votes have stopped arriving, or are arriving again.
     fn announce_missing_votes(&mut self, verdicts: &LivenessVerdicts) {
-        let now = self.out.input_time.now;
+        let now = self.out.input_time.monotonic_now;
         for change in misconduct::review_votes(self.state, now, verdicts) {
             let node = change.label;
             let event = match &change.silence {
@@ -148,7 +152,7 @@ impl StateChangeAnnouncer<'_> {
     /// Handles an epoch that has just come into force.
     fn note_new_epoch(&mut self) {
         let chain = self.state.membership.chain();
-        let epoch = chain.map_or(Epoch(0), |chain| chain.validators.epoch());
+        let epoch = chain.map_or(Epoch(0), |chain| chain.validators_in_force.epoch());
         let (previous_epoch, _) = self.state.membership.epoch_first_seen();
         if epoch == previous_epoch {
             return;
@@ -156,7 +160,7 @@ impl StateChangeAnnouncer<'_> {
 
         // Remember the current head: a higher head will show that the new epoch has finalised a
         // block.
-        let head = self.state.head(self.out.input_time.now);
+        let head = self.state.head(self.out.input_time.monotonic_now);
         self.state.membership.set_epoch_first_seen(epoch, head);
         self.remove_expelled();
     }
@@ -174,7 +178,7 @@ impl StateChangeAnnouncer<'_> {
 
         for old_record in expelled {
             let record = NodeRecord {
-                approval: SeatApproval::Revoked,
+                seat_approval: SeatApproval::Revoked,
                 requested_departure: Some(DepartureKind::Delete),
                 ..old_record.clone()
             };
@@ -207,7 +211,7 @@ impl StateChangeAnnouncer<'_> {
 
     /// Records and reports a change of the consensus leader.
     fn announce_leader(&mut self) {
-        let leader = find_leader(self.state, self.out.input_time.now);
+        let leader = find_leader(self.state, self.out.input_time.monotonic_now);
         if leader.as_ref() == self.state.validator_conduct.leader() {
             return;
         }
@@ -230,17 +234,17 @@ pub(crate) fn find_leader(state: &KernelState, now: Now) -> Option<NodeId> {
         .values()
         .filter_map(|node| node.volatile.last_heartbeat.as_ref())
         .filter(|(received_at, _)| state.is_recent_report(*received_at, now))
-        .filter(|(_, heartbeat)| heartbeat.leader.is_some())
+        .filter(|(_, heartbeat)| heartbeat.head_block_builder.is_some())
         .max_by_key(|(received_at, heartbeat)| (heartbeat.height, *received_at));
     if let Some((_, heartbeat)) = highest_report
         && heartbeat.height > chain.genesis_document.origin().height()
     {
-        return label_of(heartbeat.leader.as_ref()?);
+        return label_of(heartbeat.head_block_builder.as_ref()?);
     }
 
     // No node reports a block. Keep the last known leader, or else take the first validator, which
     // proposes the first block after the genesis.
-    let first_validator = chain.validators.members().first()?;
+    let first_validator = chain.validators_in_force.members().first()?;
     let last_known_leader = state.validator_conduct.leader().cloned();
     last_known_leader.or_else(|| label_of(&first_validator.public_key))
 }

@@ -43,7 +43,7 @@ pub(crate) fn submit(
         // limit of their own, and share the limit for calls from unknown keys.
         state
             .nodes
-            .check_rate_of_unknown_key(out.input_time.now, false)?;
+            .check_rate_of_unknown_key(out.input_time.monotonic_now, false)?;
 
         out.persist(StoreWrite::Endorsements(updated.clone()));
         state.endorsements = updated;
@@ -87,9 +87,12 @@ fn endorse(
 
     // A node belongs to one owner only: the owner of its seat, or else the owner that has already
     // endorsed it.
-    let seat_owner = chain.validators.seat(&node_key).map(|seat| &seat.owner);
+    let seat_owner = chain
+        .validators_in_force
+        .seat(&node_key)
+        .map(|seat| &seat.owner);
     let earlier_endorser = endorsements
-        .endorsed
+        .endorsement_by_node_key
         .get(&node_key)
         .and_then(|earlier| find_owner(chain, &earlier.owner_key).ok())
         .map(|(_, endorser)| &endorser.name);
@@ -103,7 +106,7 @@ fn endorse(
 
     let max_endorsements = 2 * ownership.seats_of(&owner.name) + EXTRA_ENDORSEMENTS;
     let other_endorsed_keys: Vec<PublicKey> = endorsements
-        .endorsed
+        .endorsement_by_node_key
         .values()
         .filter(|other| other.owner_key == owner.key && other.node_key != node_key)
         .map(|other| other.node_key)
@@ -121,10 +124,14 @@ fn endorse(
                 max_endorsed_nodes: max_endorsements,
             });
         };
-        endorsements.endorsed.remove(unregistered_key);
+        endorsements
+            .endorsement_by_node_key
+            .remove(unregistered_key);
     }
 
-    endorsements.endorsed.insert(node_key, endorsement);
+    endorsements
+        .endorsement_by_node_key
+        .insert(node_key, endorsement);
     Ok(ClusterEvent::Endorsed {
         owner: owner.name.clone(),
         key: node_key,
@@ -151,9 +158,9 @@ fn revoke(
             return Err(OwnerFault::TooManyRevoked { owner }.into());
         }
 
-        endorsements.revoked.push(revocation);
+        endorsements.revocations.push(revocation);
         endorsements
-            .endorsed
+            .endorsement_by_node_key
             .retain(|node, endorsement| *node != node_key || endorsement.owner_key != owner.key);
     }
 
@@ -167,9 +174,9 @@ fn revoke(
 /// already contains.
 fn forget_obsolete(chain: &TrackedChain, endorsements: &mut Endorsements) {
     endorsements
-        .endorsed
+        .endorsement_by_node_key
         .retain(|_, endorsement| find_owner(chain, &endorsement.owner_key).is_ok());
-    endorsements.revoked.retain(|revocation| {
+    endorsements.revocations.retain(|revocation| {
         find_owner(chain, &revocation.owner_key)
             .is_ok_and(|(_, owner)| !owner.has_revoked(&revocation.node_key))
     });

@@ -12,9 +12,9 @@ pub(crate) fn review(state: &mut KernelState, out: &mut EffectCollector) {
     let Some(chain) = state.membership.chain() else {
         return;
     };
-    let now = out.input_time.now;
+    let now = out.input_time.monotonic_now;
     let timings = state.rules.timings;
-    let validators = &chain.validators;
+    let validators = &chain.validators_in_force;
 
     let reported_head = state.head(now);
     let head = match state.highest_certificate() {
@@ -49,14 +49,15 @@ pub(crate) fn review(state: &mut KernelState, out: &mut EffectCollector) {
     let empty_block_interval_ms = state
         .params(chain)
         .as_of(head.next())
-        .in_force
+        .params_before_scheduled_change
         .empty_block_interval_ms;
     let chain_threshold = chain
         .genesis_document
         .axolotl()
         .timing
         .halt_threshold(empty_block_interval_ms);
-    let min_threshold = Duration::from_millis(empty_block_interval_ms) + timings.unhealthy_after;
+    let min_threshold =
+        Duration::from_millis(empty_block_interval_ms) + timings.unhealthy_after_silence;
 
     let origin = chain.genesis_document.origin();
     let reports = HeadReports {
@@ -67,7 +68,7 @@ pub(crate) fn review(state: &mut KernelState, out: &mut EffectCollector) {
         has_quorum_contacted_registry: started_validators >= validators.quorum(),
         last_commit_age,
         heartbeat_interval: timings.heartbeat_interval,
-        halt_threshold: chain_threshold.max(min_threshold),
+        halt_head_age_threshold: chain_threshold.max(min_threshold),
     };
     state.chain_progress.review(&reports, out);
 }

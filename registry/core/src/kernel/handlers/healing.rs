@@ -47,7 +47,7 @@ pub(crate) struct LoggedRecoveryProgress {
     /// The code of the status summary.
     reason_code: String,
     ballot: Option<String>,
-    survivors: usize,
+    survivor_count: usize,
 }
 
 /// Recovers from a lost quorum, and handles what nodes and operators report about it.
@@ -77,7 +77,7 @@ impl RecoveryHandler<'_> {
         &mut self,
         action: impl FnOnce(&mut Recovery, &RecoveryClusterView<'_>) -> R,
     ) -> Option<R> {
-        let now = self.out.input_time.now;
+        let now = self.out.input_time.monotonic_now;
         let fence = fences::outdated_store(self.state, now).or_else(|| self.state.lease_fence(now));
         let mut view = snapshot::recovery_view(self.state, now, fence)?;
         view.exits_prove_quorum_loss &= self.is_runtime_responding;
@@ -86,7 +86,7 @@ impl RecoveryHandler<'_> {
 
     /// Advances the recovery until it has nothing more to write, and publishes its status.
     pub(crate) fn recover(&mut self) {
-        let now = self.out.input_time.now;
+        let now = self.out.input_time.monotonic_now;
         for _ in 0..MAX_STEPS_PER_TURN {
             match self.with_cluster_view(|recovery, view| recovery.step(view, now)) {
                 Some(RecoveryStep::Write { change, milestone }) => {
@@ -159,7 +159,7 @@ impl RecoveryHandler<'_> {
             phase: status.phase,
             reason_code: status.summary.code.clone(),
             ballot: status.ballot.clone(),
-            survivors: status.survivor_count,
+            survivor_count: status.survivor_count,
         };
         if self.last_logged.as_ref() == Some(&progress) {
             return;
@@ -270,7 +270,7 @@ impl RecoveryHandler<'_> {
         };
 
         let epochs = chain.epochs();
-        let now = self.out.input_time.now;
+        let now = self.out.input_time.monotonic_now;
         for fault in self.recovery.on_answer(&epochs, key, answer, refusal, now) {
             tracing::warn!(node = %label, code = fault.code(), "{label} sent an invalid response: {fault}");
         }
@@ -288,7 +288,7 @@ impl RecoveryHandler<'_> {
         let decision = self
             .with_cluster_view(|recovery, view| {
                 let decision = recovery.grant(view, request, new_start_id)?;
-                if request.take_over {
+                if request.take_over_from_other_registry {
                     recovery.check_appointed(view, generation)?;
                 }
                 Ok(decision)
@@ -303,8 +303,8 @@ impl RecoveryHandler<'_> {
             let wall_ms = self.out.input_time.wall_ms;
             let start_record = |start: &RegistryStart| StoredRegistryStart {
                 start_number: start.start_number,
-                id: start.id,
-                at_ms: if start == own_start { wall_ms } else { 0 },
+                random_id: start.id,
+                started_at_ms: if start == own_start { wall_ms } else { 0 },
             };
             self.out.persist(StoreWrite::TakeOver {
                 new_registry_starts: decision
@@ -340,7 +340,7 @@ impl RecoveryHandler<'_> {
         signed: Option<VerifiedCaller>,
         report: &ConsensusFailure,
     ) -> Result<Notice, CallError> {
-        let now = self.out.input_time.now;
+        let now = self.out.input_time.monotonic_now;
         let invalid = |field, fault| CallRefusal::Invalid { field, fault };
 
         if let Some(signed) = signed {
@@ -390,8 +390,8 @@ impl RecoveryHandler<'_> {
             .filter(|seat| !seat.condition.is_voting());
         let answer = StallReportAnswer::Probing {
             voting_validators: observed.voting_count(),
-            validators: chain.validators.len(),
-            quorum: chain.validators.quorum(),
+            validators: chain.validators_in_force.len(),
+            quorum: chain.validators_in_force.quorum(),
             non_voting_validators: silent_seats
                 .map(|seat| seat.member.node_id.clone())
                 .collect(),

@@ -43,28 +43,31 @@ pub(crate) fn heartbeat(
 
     let disk_context = disk_context(state, node, &heartbeat, now);
     let is_caught_up =
-        !heartbeat.syncing && heartbeat.height.0 + CAUGHT_UP_BLOCKS >= state.head(now).0;
+        !heartbeat.is_syncing && heartbeat.height.0 + CAUGHT_UP_BLOCKS >= state.head(now).0;
     let lacks_seat = state
         .membership
         .chain()
-        .is_some_and(|chain| !chain.validators.contains(key));
+        .is_some_and(|chain| !chain.validators_in_force.contains(key));
 
     // If this is the first heartbeat after all validators were silent, the likely cause was a
     // paused machine or a partition. Give the other validators time to report too, before any of
     // them is replaced.
     if !lacks_seat && is_first_after_total_silence(state, key, now) {
         state
-            .fleet
-            .extend_grace_period(now, state.rules.timings.unhealthy_after);
+            .managed_nodes
+            .extend_grace_period(now, state.rules.timings.unhealthy_after_silence);
     }
 
     // The registry backs off from adding nodes while new ones fail to join. A node without a seat
     // that has caught up shows that joining works, so reset that back-off.
     if is_caught_up && lacks_seat {
-        state.fleet.note_join(true, now);
+        state.managed_nodes.note_join(true, now);
     }
 
-    let at = ClockReadings { now, wall_ms };
+    let at = ClockReadings {
+        monotonic_now: now,
+        wall_ms,
+    };
     state
         .nodes
         .record_heartbeat(at, heartbeat, is_caught_up, disk_context);
@@ -92,19 +95,19 @@ fn check_sizes(heartbeat: &Heartbeat) -> Result<(), CallRefusal> {
         MAX_MEMBERS,
     )?;
 
-    notices::check("unfit", heartbeat.unfit_reason.as_ref())?;
+    notices::check("unfit", heartbeat.unfit_to_vote_reason.as_ref())?;
     let proposal = heartbeat.pending_governance_proposal.as_ref();
     notices::check(
         "proposal",
-        proposal.and_then(|report| report.waits_for.as_ref()),
+        proposal.and_then(|report| report.reason_not_voting_yet.as_ref()),
     )
 }
 
 /// Checks that a heartbeat is from the registered incarnation, and is newer than the last one.
 fn check_is_newest(node: &Node, heartbeat: &Heartbeat) -> Result<(), CallRefusal> {
-    if heartbeat.incarnation != node.record.incarnation {
+    if heartbeat.node_start_count != node.record.incarnation {
         return Err(CallRefusal::Incarnation {
-            received_incarnation: heartbeat.incarnation,
+            received_incarnation: heartbeat.node_start_count,
             registered_incarnation: node.record.incarnation,
         });
     }
@@ -134,8 +137,8 @@ fn disk_context(
             return false;
         };
         let is_same_disk = other
-            .resources
-            .zip(heartbeat.resources)
+            .resource_usage
+            .zip(heartbeat.resource_usage)
             .is_some_and(|(others, senders)| disk::is_same_disk(&others, &senders));
         state.rules.is_recent(*received_at, now) && is_same_disk && state.is_trusted(&node.record)
     };
@@ -153,11 +156,11 @@ fn disk_context(
         .map(|growth| growth.data_bytes_per_day)
         .fold(0, u64::saturating_add);
     let is_shared =
-        state.rules.nodes_share_disk && state.fleet.managed_of(&sender.record).is_some();
+        state.rules.nodes_share_disk && state.managed_nodes.managed_of(&sender.record).is_some();
 
     DiskForecastContext {
         forecast_window: state.rules.disk_forecast_window,
-        data_limit_bytes: state.disk_limit(&sender.record),
+        node_data_limit_bytes: state.disk_limit(&sender.record),
         has_bulk_fetching_node: nodes_on_disk
             .iter()
             .any(|node| node.volatile.is_bulk_fetching),
@@ -174,7 +177,7 @@ fn is_first_after_total_silence(state: &KernelState, key: &PublicKey, now: Now) 
     }
 
     state.membership.chain().is_none_or(|chain| {
-        let mut members = chain.validators.members().iter();
+        let mut members = chain.validators_in_force.members().iter();
         members.all(|member| last_seen_at(&member.public_key).is_none_or(is_overdue))
     })
 }

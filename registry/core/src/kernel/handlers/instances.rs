@@ -40,26 +40,27 @@ impl InstanceHandler<'_> {
     /// unless the store is new, and there is no sign of an existing chain.
     pub(crate) fn bootstrap(&mut self) {
         let state = &self.state;
-        let is_store_empty = state.fleet.managed().is_empty() && state.nodes.all().is_empty();
+        let is_store_empty =
+            state.managed_nodes.managed().is_empty() && state.nodes.all().is_empty();
         if !is_store_empty || !fences::may_form(state) {
             return;
         }
 
-        let records = (1..=state.rules.genesis_nodes as u64).map(|number| StoredManagedNode {
+        let records = (1..=state.rules.genesis_node_count as u64).map(|number| StoredManagedNode {
             is_first_genesis_validator: number == 1,
             ..StoredManagedNode::new(number, InstanceOrigin::Registry)
         });
-        self.state.fleet.put(records.collect(), self.out);
+        self.state.managed_nodes.put(records.collect(), self.out);
     }
 
     fn store_record(&mut self, record: StoredManagedNode) {
-        self.state.fleet.put(vec![record], self.out);
+        self.state.managed_nodes.put(vec![record], self.out);
     }
 
     /// Applies a change that the runtime reports. An instance that has started counts as running
     /// from `running_since`.
     pub(crate) fn on_runtime_change(&mut self, change: RuntimeChange, running_since: Now) {
-        let fleet = &self.state.fleet;
+        let fleet = &self.state.managed_nodes;
         match change {
             RuntimeChange::Started(listed) => {
                 // The report of a start may arrive late, and must not cancel a stop in progress.
@@ -76,8 +77,8 @@ impl InstanceHandler<'_> {
             } => {
                 if fleet.managed_with_token(&node, &token).is_some() {
                     self.state
-                        .fleet
-                        .note_signalled(&node, self.out.input_time.now);
+                        .managed_nodes
+                        .note_signalled(&node, self.out.input_time.monotonic_now);
                 }
             }
             RuntimeChange::Ended {
@@ -103,9 +104,11 @@ impl InstanceHandler<'_> {
                 fault,
             } => {
                 if fleet.managed_with_token(&node, &token).is_some() {
-                    self.state
-                        .fleet
-                        .note_blocked(&node, fault, self.out.input_time.now);
+                    self.state.managed_nodes.note_blocked(
+                        &node,
+                        fault,
+                        self.out.input_time.monotonic_now,
+                    );
                 }
             }
             RuntimeChange::Relist => {}
@@ -119,9 +122,9 @@ impl InstanceHandler<'_> {
         label: &NodeId,
         release: Option<String>,
     ) -> Option<RuntimeCommand> {
-        let managed = self.state.fleet.managed().get(label)?;
+        let managed = self.state.managed_nodes.managed().get(label)?;
         let are_starts_forbidden =
-            self.state.fleet.is_shut_down() || fences::existing_chain(self.state).is_some();
+            self.state.managed_nodes.is_shut_down() || fences::existing_chain(self.state).is_some();
         if are_starts_forbidden || managed.is_running() || !managed.should_run() {
             return None;
         }
@@ -132,7 +135,7 @@ impl InstanceHandler<'_> {
             ..managed.record.clone()
         };
         if record.last_started_release != managed.record.last_started_release {
-            self.state.fleet.forget_crashes(label);
+            self.state.managed_nodes.forget_crashes(label);
         }
 
         // A node that has run before must return to the machine with its data. Preferred zones are
@@ -142,9 +145,13 @@ impl InstanceHandler<'_> {
         let zones = if home_machine.is_some() {
             Vec::new()
         } else {
-            snapshot::zones_for_first_start(self.state, label, self.out.input_time.now)
+            snapshot::zones_for_first_start(self.state, label, self.out.input_time.monotonic_now)
         };
-        let cordon = self.state.feature_requests.zone_cordon.as_ref();
+        let cordon = self
+            .state
+            .planner_requests_from_features
+            .zone_cordon
+            .as_ref();
 
         let spec = SpawnSpec {
             node: label.clone(),
@@ -173,7 +180,8 @@ impl InstanceHandler<'_> {
         // The replacement of an archive node may have to be an archive node too.
         let archive = match &need {
             SpawnReason::Failed { node, .. } | SpawnReason::Leaving { node } => {
-                let observed = snapshot::observe(self.state, self.out.input_time.now, None);
+                let observed =
+                    snapshot::observe(self.state, self.out.input_time.monotonic_now, None);
                 archives::needs_archive_replacement(self.state, &observed, node)
             }
             _ => false,
@@ -195,7 +203,7 @@ impl InstanceHandler<'_> {
             .state
             .membership
             .chain()
-            .map_or(&[][..], |chain| chain.validators.members());
+            .map_or(&[][..], |chain| chain.validators_in_force.members());
 
         // A store from an older backup may have learned of validators whose numbers it never
         // assigned. Skip those numbers, because labels must be unique within a validator set.
@@ -215,8 +223,14 @@ impl InstanceHandler<'_> {
         label: &NodeId,
         reason: RemovalReason,
     ) -> Option<RuntimeCommand> {
-        let record = self.state.fleet.managed().get(label)?.record.clone();
-        let running = self.state.fleet.mark_stopping(label);
+        let record = self
+            .state
+            .managed_nodes
+            .managed()
+            .get(label)?
+            .record
+            .clone();
+        let running = self.state.managed_nodes.mark_stopping(label);
 
         // If the decision is already stored, only the command is repeated.
         if record.removal_reason.is_none() {
@@ -225,7 +239,9 @@ impl InstanceHandler<'_> {
             let node = self.state.nodes.node_run_by(label);
             let has_joined = node.is_some_and(|node| node.volatile.last_heartbeat.is_some());
             if running.is_some() && !has_joined {
-                self.state.fleet.note_join(false, self.out.input_time.now);
+                self.state
+                    .managed_nodes
+                    .note_join(false, self.out.input_time.monotonic_now);
             }
 
             self.out.event(&ClusterEvent::RemovalDecided {
@@ -249,7 +265,9 @@ impl InstanceHandler<'_> {
         // Store the highest number before the node's records are deleted, so that no number is
         // assigned twice.
         let highest_number = self.state.highest_node_number();
-        self.state.fleet.reserve_number(highest_number, self.out);
+        self.state
+            .managed_nodes
+            .reserve_number(highest_number, self.out);
 
         // The node's label may differ from `label`, which names its instance: after a wipe of its
         // data, a node registers with a new key and gets a new label.
@@ -258,7 +276,9 @@ impl InstanceHandler<'_> {
             .nodes
             .node_run_by(label)
             .map(|node| node.record.label.clone());
-        self.state.fleet.forget(label, node_label.clone(), self.out);
+        self.state
+            .managed_nodes
+            .forget(label, node_label.clone(), self.out);
         if let Some(node_label) = node_label {
             self.state.nodes.forget(&node_label);
         }
@@ -273,7 +293,7 @@ impl InstanceHandler<'_> {
     /// through the runtime and not restarted. Any other node gets a directive to stop.
     pub(crate) fn stop_drained_node(&mut self, label: &NodeId) -> Option<RuntimeCommand> {
         let node = self.state.nodes.all().get(label)?;
-        let Some(managed) = self.state.fleet.managed_of(&node.record) else {
+        let Some(managed) = self.state.managed_nodes.managed_of(&node.record) else {
             // The planner calls this again until the node is gone. Queue the directive each time,
             // unless the queue is still occupied, because a broken stream loses directives.
             if node.volatile.queued_directives.is_empty() {
@@ -294,26 +314,28 @@ impl InstanceHandler<'_> {
             deliberate_stop: Some(DeliberateStop::Drained),
             ..record.clone()
         });
-        self.state.fleet.mark_stopping(&record.label);
+        self.state.managed_nodes.mark_stopping(&record.label);
         record.instance.map(RuntimeCommand::Stop)
     }
 
     /// Handles the deletion of an instance. Unless the registry is removing the node or shutting
     /// down, the deletion counts as a deliberate stop by an operator.
     fn on_instance_deleted(&mut self, label: &NodeId, token: &str) {
-        let Some(managed) = self.state.fleet.managed_with_token(label, token) else {
+        let Some(managed) = self.state.managed_nodes.managed_with_token(label, token) else {
             return;
         };
-        if managed.record.removal_reason.is_some() || self.state.fleet.is_shut_down() {
+        if managed.record.removal_reason.is_some() || self.state.managed_nodes.is_shut_down() {
             return;
         }
 
         if managed.is_running() {
             self.on_exit(label, InstanceExit::Clean);
         }
-        self.state.fleet.note_stop(self.out.input_time.now);
         self.state
-            .fleet
+            .managed_nodes
+            .note_stop(self.out.input_time.monotonic_now);
+        self.state
+            .managed_nodes
             .store_deliberate_stop(label, DeliberateStop::Removed, self.out);
     }
 
@@ -334,7 +356,7 @@ impl InstanceHandler<'_> {
         // If too few validators call this registry and the node's data is not known to be here,
         // this store may be a copy of another registry's. Use the slower back-off then, so that the
         // other registry restarts its node first.
-        let managed = self.state.fleet.managed().get(label);
+        let managed = self.state.managed_nodes.managed().get(label);
         let has_data = managed.is_some_and(|managed| managed.has_data);
         let is_own_node = fences::missing_contact(self.state).is_none() || has_data;
         let urgency = if is_validator && is_own_node {
@@ -344,13 +366,19 @@ impl InstanceHandler<'_> {
         };
 
         self.state.nodes.note_exit(label);
-        self.state.fleet.note_exit(label, exit, urgency, self.out);
+        self.state
+            .managed_nodes
+            .note_exit(label, exit, urgency, self.out);
     }
 
     /// Starts to manage an instance that another tool created.
     pub(crate) fn manage_external_instance(&mut self, instance: &Instance) {
         sim_assert!(
-            !self.state.fleet.managed().contains_key(&instance.node),
+            !self
+                .state
+                .managed_nodes
+                .managed()
+                .contains_key(&instance.node),
             "a new managed record overwrites no existing one"
         );
 
@@ -371,7 +399,7 @@ impl InstanceHandler<'_> {
         let instance = listed.instance;
         let label = instance.node.clone();
 
-        if !self.state.fleet.managed().contains_key(&label) {
+        if !self.state.managed_nodes.managed().contains_key(&label) {
             // The store has no record of this instance. If a registry created it, leave it to the
             // next full listing of the runtime's instances, which decides whether to keep it.
             if listed.created_by == InstanceOrigin::Registry {
@@ -382,18 +410,23 @@ impl InstanceHandler<'_> {
 
         // An operator who starts one stopped validator may be about to start the others, so pause
         // replacements.
-        let was_started_by_hand = self
-            .state
-            .fleet
-            .note_running(instance, running_since, self.out);
-        if was_started_by_hand && self.has_seat(&label) {
-            let are_others_stopped = self.state.fleet.managed().iter().any(|(other, managed)| {
-                managed.record.deliberate_stop == Some(DeliberateStop::ByHand)
-                    && self.has_seat(other)
-            });
+        let was_started_by_hand =
             self.state
-                .fleet
-                .note_start(self.out.input_time.now, are_others_stopped);
+                .managed_nodes
+                .note_running(instance, running_since, self.out);
+        if was_started_by_hand && self.has_seat(&label) {
+            let are_others_stopped =
+                self.state
+                    .managed_nodes
+                    .managed()
+                    .iter()
+                    .any(|(other, managed)| {
+                        managed.record.deliberate_stop == Some(DeliberateStop::ByHand)
+                            && self.has_seat(other)
+                    });
+            self.state
+                .managed_nodes
+                .note_start(self.out.input_time.monotonic_now, are_others_stopped);
         }
     }
 }

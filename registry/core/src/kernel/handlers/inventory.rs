@@ -32,7 +32,7 @@ pub(crate) struct RuntimeListingMemory {
     /// delayed call of the previous registry process may still start them.
     nodes_known_at_start: BTreeSet<NodeId>,
     /// The nodes that the last listing showed as exited, although the runtime has reported no exit.
-    unconfirmed_exits: BTreeSet<NodeId>,
+    nodes_with_unconfirmed_exit: BTreeSet<NodeId>,
     /// The nodes whose data the runtime holds, with or without an instance.
     pub(crate) nodes_with_data: BTreeSet<NodeId>,
     /// Whether the runtime creates the nodes of the genesis.
@@ -42,13 +42,15 @@ pub(crate) struct RuntimeListingMemory {
 impl RuntimeListingMemory {
     /// Returns the state before the first listing.
     pub(crate) fn new(state: &KernelState) -> Self {
-        let managed = state.fleet.managed().keys();
-        let removed_with_data = &state.feature_requests.removed_instances_with_data;
+        let managed = state.managed_nodes.managed().keys();
+        let removed_with_data = &state
+            .planner_requests_from_features
+            .removed_instances_with_data;
         Self {
             has_runtime_listed_instances: false,
             highest_node_number_at_start: state.highest_node_number(),
             nodes_known_at_start: managed.chain(removed_with_data).cloned().collect(),
-            unconfirmed_exits: BTreeSet::new(),
+            nodes_with_unconfirmed_exit: BTreeSet::new(),
             nodes_with_data: BTreeSet::new(),
             runtime_creates_genesis_nodes: false,
         }
@@ -113,7 +115,7 @@ impl RuntimeListingHandler<'_> {
         self.apply_exits(exits, &running_labels, missed_changes);
 
         self.state
-            .fleet
+            .managed_nodes
             .note_listing(&listed_labels, &self.memory.nodes_with_data);
         if self.memory.runtime_creates_genesis_nodes {
             self.instances().bootstrap();
@@ -135,7 +137,7 @@ impl RuntimeListingHandler<'_> {
         &mut self,
         mut running: Vec<ListedInstance>,
     ) -> (BTreeSet<NodeId>, Vec<Instance>) {
-        let now = self.out.input_time.now;
+        let now = self.out.input_time.monotonic_now;
 
         // Put the instances that the store has on record at the front, because only the first
         // instance of each node keeps running. A node can have a second instance when a machine
@@ -146,7 +148,7 @@ impl RuntimeListingHandler<'_> {
                 runtime_handle: token,
                 ..
             } = &listed.instance;
-            let managed = self.state.fleet.managed().get(node);
+            let managed = self.state.managed_nodes.managed().get(node);
             let on_record = managed.and_then(|managed| managed.record.instance.as_ref());
             on_record.is_none_or(|on_record| on_record.runtime_handle != *token)
         });
@@ -156,7 +158,7 @@ impl RuntimeListingHandler<'_> {
         for listed in running {
             let label = listed.instance.node.clone();
             let is_unrecorded_registry_node = listed.created_by == InstanceOrigin::Registry
-                && !self.state.fleet.managed().contains_key(&label);
+                && !self.state.managed_nodes.managed().contains_key(&label);
 
             if is_unrecorded_registry_node
                 && let Some(number) = label.number()
@@ -165,7 +167,7 @@ impl RuntimeListingHandler<'_> {
                 self.observe_node_of_newer_store(listed, number);
                 continue;
             }
-            if self.state.fleet.is_stale(&listed) {
+            if self.state.managed_nodes.is_stale(&listed) {
                 duplicates.push(listed.instance);
                 continue;
             }
@@ -189,7 +191,7 @@ impl RuntimeListingHandler<'_> {
         let mut exits: Vec<(NodeId, InstanceExit)> = Vec::new();
         for listed in ended {
             let label = listed.instance.node.clone();
-            if self.state.fleet.managed().contains_key(&label) {
+            if self.state.managed_nodes.managed().contains_key(&label) {
                 exits.extend(listed.exit.map(|exit| (label, exit)));
             } else if listed.created_by == InstanceOrigin::External {
                 self.instances().manage_external_instance(&listed.instance);
@@ -197,12 +199,12 @@ impl RuntimeListingHandler<'_> {
                 // The instance is left over from a removed node. An older copy of the store may
                 // never have known that node, and must not assign its number again.
                 let number = label.number().unwrap_or_default();
-                self.state.fleet.reserve_number(number, self.out);
+                self.state.managed_nodes.reserve_number(number, self.out);
             }
         }
 
         // The runtime lists no exit of the other managed nodes. Those of them that do not run are gone.
-        for label in self.state.fleet.managed().keys() {
+        for label in self.state.managed_nodes.managed().keys() {
             if !exits.iter().any(|(exited, _)| exited == label) {
                 exits.push((label.clone(), InstanceExit::Crash(CrashCause::Gone)));
             }
@@ -222,19 +224,19 @@ impl RuntimeListingHandler<'_> {
     ) {
         let mut unconfirmed_exits = BTreeSet::new();
         for (label, exit) in exits {
-            let managed = self.state.fleet.managed().get(&label);
+            let managed = self.state.managed_nodes.managed().get(&label);
             let was_running = managed.is_some_and(ManagedNode::is_running);
             if running_labels.contains(&label) || !was_running {
                 continue;
             }
 
-            if missed_changes || self.memory.unconfirmed_exits.contains(&label) {
+            if missed_changes || self.memory.nodes_with_unconfirmed_exit.contains(&label) {
                 self.instances().on_exit(&label, exit);
             } else {
                 unconfirmed_exits.insert(label);
             }
         }
-        self.memory.unconfirmed_exits = unconfirmed_exits;
+        self.memory.nodes_with_unconfirmed_exit = unconfirmed_exits;
     }
 
     /// Repeats the removal of a node that is running although this store removed it.
@@ -244,7 +246,7 @@ impl RuntimeListingHandler<'_> {
     fn repeat_removal_if_restarted(&mut self, listed: &ListedInstance) {
         let label = &listed.instance.node;
         let is_stray = listed.created_by == InstanceOrigin::Registry
-            && !self.state.fleet.managed().contains_key(label)
+            && !self.state.managed_nodes.managed().contains_key(label)
             && !self.state.store_provenance.is_unconfirmed()
             && !mutant!(StrayDataLeft);
 
@@ -258,7 +260,7 @@ impl RuntimeListingHandler<'_> {
                 spawn_attempts: listed.instance.spawn_attempt,
                 ..StoredManagedNode::new(number, InstanceOrigin::Registry)
             };
-            self.state.fleet.put(vec![record], self.out);
+            self.state.managed_nodes.put(vec![record], self.out);
         }
     }
 
@@ -274,15 +276,15 @@ impl RuntimeListingHandler<'_> {
             let Some(number) = label.number() else {
                 continue;
             };
-            let is_on_record = state.fleet.managed().contains_key(label)
+            let is_on_record = state.managed_nodes.managed().contains_key(label)
                 || state
-                    .feature_requests
+                    .planner_requests_from_features
                     .removed_instances_with_data
                     .contains(label);
             if is_on_record || number > MAX_NODE_NUMBER {
                 continue;
             }
-            state.fleet.reserve_number(number, self.out);
+            state.managed_nodes.reserve_number(number, self.out);
 
             // A number above all that this store has assigned means that a newer copy of the store
             // created the node. If that node is stopped, it may still be a validator: this store
@@ -302,7 +304,7 @@ impl RuntimeListingHandler<'_> {
                     spawn_attempts: listed.map_or(1, |listed| listed.instance.spawn_attempt),
                     ..StoredManagedNode::new(number, InstanceOrigin::Registry)
                 };
-                state.fleet.put(vec![record], self.out);
+                state.managed_nodes.put(vec![record], self.out);
             }
         }
     }
@@ -313,9 +315,9 @@ impl RuntimeListingHandler<'_> {
     /// Reserves the number. Starts to manage the node if it is a validator, and otherwise leaves it
     /// alone.
     fn observe_node_of_newer_store(&mut self, listed: ListedInstance, number: u64) {
-        let now = self.out.input_time.now;
+        let now = self.out.input_time.monotonic_now;
         let instance = &listed.instance;
-        self.state.fleet.reserve_number(number, self.out);
+        self.state.managed_nodes.reserve_number(number, self.out);
 
         let node = self.state.nodes.all().get(&instance.node);
         let has_seat = node.is_some_and(|node| {
@@ -337,7 +339,7 @@ impl RuntimeListingHandler<'_> {
             spawn_attempts: instance.spawn_attempt,
             ..StoredManagedNode::new(number, InstanceOrigin::Registry)
         };
-        self.state.fleet.put(vec![record], self.out);
+        self.state.managed_nodes.put(vec![record], self.out);
         self.instances().on_running(listed, now);
     }
 }

@@ -97,7 +97,7 @@ pub(crate) fn review_votes(
     let Some(chain) = state.membership.chain() else {
         return Vec::new();
     };
-    let validators = &chain.validators;
+    let validators = &chain.validators_in_force;
     let state_of = |key: &PublicKey| Some(verdicts.get(state.nodes.labels().get(key)?)?.state);
     let is_alive = |key: &PublicKey| {
         matches!(
@@ -118,7 +118,7 @@ pub(crate) fn review_votes(
 
         let is_report_current = state.rules.is_recent(*received_at, now)
             && heartbeat.epoch == validators.epoch()
-            && !heartbeat.syncing;
+            && !heartbeat.is_syncing;
         if is_report_current && state_of(&member.public_key) == Some(NodeState::Healthy) {
             reporters.push(VoteReporter {
                 label: &node.record.label,
@@ -182,12 +182,12 @@ pub(crate) fn note_swap(state: &mut KernelState, change: &SeatChange, out: &mut 
     }
 
     let swap = UnheardValidatorReplacement {
-        replaced: replaced.public_key,
+        replaced_validator_key: replaced.public_key,
         replaced_node_incarnation: replaced.incarnation,
-        successor: successor.public_key,
-        at_ms: out.input_time.wall_ms,
+        successor_key: successor.public_key,
+        decided_at_ms: out.input_time.wall_ms,
     };
-    let next_swap_allowed_at = out.input_time.now + SWAP_INTERVAL;
+    let next_swap_allowed_at = out.input_time.monotonic_now + SWAP_INTERVAL;
     state.validator_conduct.record_swap(
         LastUnheardValidatorReplacement {
             replacement: swap,

@@ -68,7 +68,7 @@ impl GovernanceProposalHandler<'_> {
         // suggest a retry.
         if is_recovering
             && let Some(cluster) =
-                snapshot::recovery_view(self.state, self.out.input_time.now, None)
+                snapshot::recovery_view(self.state, self.out.input_time.monotonic_now, None)
             && let Some(missing) = missing_owners(&cluster)
         {
             return Err(RecoveryRefusal::OwnersMissing(missing).into());
@@ -145,7 +145,10 @@ impl GovernanceProposalHandler<'_> {
     fn sign_owner_change(&mut self, change: &OwnerChange) -> Result<Epoch, CallRefusal> {
         let state = &*self.state;
         let chain = self.chain_ready_for_proposal()?;
-        let ClockReadings { now, wall_ms } = self.out.input_time;
+        let ClockReadings {
+            monotonic_now: now,
+            wall_ms,
+        } = self.out.input_time;
         let observed = snapshot::observe(state, now, None);
         let roster = ProposedValidatorsBuilder {
             state,
@@ -153,7 +156,7 @@ impl GovernanceProposalHandler<'_> {
             observed: &observed,
         };
 
-        let (members, ownership) = match (change, chain.validators.ownership()) {
+        let (members, ownership) = match (change, chain.validators_in_force.ownership()) {
             (OwnerChange::Init { owners }, None) => {
                 let (members, first_ownership) = roster.with_first_owners(owners)?;
 
@@ -194,7 +197,7 @@ impl GovernanceProposalHandler<'_> {
             .ok_or(CallRefusal::ValidatorsChange)?;
         check_succession(
             &chain.genesis_document.chain(),
-            &chain.validators,
+            &chain.validators_in_force,
             &signed.record,
         )
         .map_err(OwnershipCallRefusal::from)?;
@@ -225,17 +228,17 @@ impl GovernanceProposalHandler<'_> {
     ) -> Result<ClusterEvent, CallRefusal> {
         let chain = self.chain_ready_for_proposal()?;
 
-        // Release 0.6 cannot read a record that sets `oldest_release`. So a request for 0.6 becomes
+        // Release 0.6 cannot read a record that sets `oldest_allowed_release`. So a request for 0.6 becomes
         // a record that enables short signatures, which also rules out a rollback to 0.5.
         let values = &mut request.new_values;
-        if let Some(OldestRelease::V0_6) = values.oldest_release {
+        if let Some(OldestRelease::V0_6) = values.oldest_allowed_release {
             let has_compact_genesis = chain.genesis_document.axolotl().uses_compact_storage;
             let required = self.state.params(chain).newest().required_release();
             if let Some(release) = required.or(has_compact_genesis.then_some(OldestRelease::V0_6)) {
                 let fault = ParamsFault::OldestReleaseNotHigher(release);
                 return Err(CallRefusal::ParamsRefused { fault });
             }
-            values.oldest_release = None;
+            values.oldest_allowed_release = None;
             values.enables_short_form_signing = true;
         }
 
@@ -262,7 +265,7 @@ impl GovernanceProposalHandler<'_> {
     /// no block carries yet.
     pub(crate) fn cancel_params(&mut self) -> Result<ClusterEvent, CallRefusal> {
         let chain = self.chain_ready_for_proposal()?;
-        let head = self.state.head(self.out.input_time.now);
+        let head = self.state.head(self.out.input_time.monotonic_now);
         let schedule = self.state.params(chain).as_of(head);
 
         let has_proposed_params = matches!(
@@ -295,7 +298,10 @@ impl GovernanceProposalHandler<'_> {
             return Ok(epoch);
         }
 
-        let ClockReadings { now, wall_ms } = self.out.input_time;
+        let ClockReadings {
+            monotonic_now: now,
+            wall_ms,
+        } = self.out.input_time;
         rule_changes::check(self.state, change, now)?;
         let chain = self.chain_ready_for_proposal()?;
 

@@ -48,7 +48,7 @@ pub(crate) fn ensure_disruption_budget(
     let required = budget::disruption_budget(state);
 
     // The budget must keep enough validators, and must not count a node that loses its seat.
-    let is_sufficient = applied.min_available >= required.min_available
+    let is_sufficient = applied.min_available_validators >= required.min_available_validators
         && applied.validators.is_disjoint(&required.non_validators);
     if is_sufficient {
         state.disruption_budget_tracker.clear_waiting_members();
@@ -70,7 +70,7 @@ impl EpochRecordHandler<'_> {
     /// Checks whether the pending record has come into force or become void, and whether the store
     /// lacks an epoch that validators report.
     pub(crate) fn follow_epochs(&mut self) {
-        let reports = fences::chain_reports(self.state, self.out.input_time.now);
+        let reports = fences::chain_reports(self.state, self.out.input_time.monotonic_now);
         let has_pending_record_settled = self
             .state
             .membership
@@ -95,8 +95,8 @@ impl EpochRecordHandler<'_> {
             .proposals()
             .filter(|proposal| proposal.outcome == GovernanceProposalOutcome::InForce)
             .find(|proposal| {
-                let has_just_taken_force =
-                    has_pending_record_settled && proposal.epoch() == chain.validators.epoch();
+                let has_just_taken_force = has_pending_record_settled
+                    && proposal.epoch() == chain.validators_in_force.epoch();
                 proposal.lacks_owner_approvals() || has_just_taken_force
             });
         if let Some(ended_epoch) =
@@ -116,7 +116,7 @@ impl EpochRecordHandler<'_> {
         let Some(chain) = self.state.membership.chain() else {
             return;
         };
-        if !chain.validators.contains(reporter) {
+        if !chain.validators_in_force.contains(reporter) {
             return;
         }
         let Some(proposal) = chain.open_proposal() else {
@@ -138,7 +138,7 @@ impl EpochRecordHandler<'_> {
 
     /// Asks the validators for the next epoch's record, if they are ahead of the store.
     fn request_missing_epoch(&mut self) {
-        if fences::outdated_store(self.state, self.out.input_time.now).is_some() {
+        if fences::outdated_store(self.state, self.out.input_time.monotonic_now).is_some() {
             self.request_successor(None);
         }
     }
@@ -146,7 +146,7 @@ impl EpochRecordHandler<'_> {
     /// Asks the validators for the record that ended `epoch`, which defaults to the store's epoch
     /// in force. Does nothing if they were asked a moment ago.
     fn request_successor(&mut self, epoch: Option<Epoch>) {
-        let now = self.out.input_time.now;
+        let now = self.out.input_time.monotonic_now;
         let Some(validators) = self.state.membership.start_successor_poll(now) else {
             return;
         };
@@ -185,7 +185,10 @@ impl EpochRecordHandler<'_> {
     /// `members` is ignored if `change` repeats a proposal, or changes forks or parameters. For the
     /// latter see [`TrackedChain::sign_rules`].
     pub(crate) fn propose(&mut self, members: Vec<Member>, change: SeatChange) {
-        let ClockReadings { now, wall_ms } = self.out.input_time;
+        let ClockReadings {
+            monotonic_now: now,
+            wall_ms,
+        } = self.out.input_time;
 
         // Check the lease again: it may have expired during earlier actions of the same plan.
         if !self.state.holds_lease(now) {
@@ -213,7 +216,7 @@ impl EpochRecordHandler<'_> {
             let ownership = self
                 .state
                 .endorsements
-                .next_ownership(&chain.validators, &members);
+                .next_ownership(&chain.validators_in_force, &members);
             chain.sign_next(members, ownership, head, wall_ms, self.settings)
         };
         let Some(signed) = signed else {
@@ -223,7 +226,7 @@ impl EpochRecordHandler<'_> {
         // Check the record again: an owner may have revoked the new member since the plan was made.
         if let Err(fault) = check_succession(
             &chain.genesis_document.chain(),
-            &chain.validators,
+            &chain.validators_in_force,
             &signed.record,
         ) {
             tracing::warn!(%fault, "a planned change of the validators is dropped");
@@ -247,7 +250,10 @@ impl EpochRecordHandler<'_> {
         head: Height,
     ) -> Option<SignedRecord> {
         let state = &*self.state;
-        let ClockReadings { now, wall_ms } = self.out.input_time;
+        let ClockReadings {
+            monotonic_now: now,
+            wall_ms,
+        } = self.out.input_time;
         let observed = snapshot::observe(state, now, None);
 
         // The operator may have withdrawn the proposal since the plan was made.

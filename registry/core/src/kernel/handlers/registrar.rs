@@ -54,7 +54,10 @@ impl Registrar<'_> {
         token: Option<&TokenId>,
         request: &RegisterRequest,
     ) -> Result<RegisterResponse, CallError> {
-        let ClockReadings { now, wall_ms } = self.out.input_time;
+        let ClockReadings {
+            monotonic_now: now,
+            wall_ms,
+        } = self.out.input_time;
 
         // Refuse a second process with this key before checking the request counter. Otherwise it
         // could advance the counter, and the first process's requests would look like replays.
@@ -67,9 +70,12 @@ impl Registrar<'_> {
         let caller = RegistrationCaller {
             key: signed.key,
             request_counter: signed.request_counter,
-            token_rights: token
-                .and_then(|token| self.state.tokens.grant(token, &signed.key, wall_ms)),
-            wall_ms,
+            token_rights: token.and_then(|token| {
+                self.state
+                    .admission_tokens
+                    .grant(token, &signed.key, wall_ms)
+            }),
+            requested_at_wall_ms: wall_ms,
         };
         self.check_replay_and_rate(&caller, request)?;
 
@@ -94,13 +100,16 @@ impl Registrar<'_> {
         if let Some(token) = token
             && caller.token_rights == Some(AdmissionTokenRights::Validate)
         {
-            self.state.tokens.redeem(token, signed.key, self.out);
+            self.state
+                .admission_tokens
+                .redeem(token, signed.key, self.out);
         }
 
         // Log one event per incarnation, that is, per start of the node. `last_seen_at` is not
         // stored, so after a restart of the registry every node is announced again.
         let is_already_announced = self.state.nodes.by_key(&signed.key).is_some_and(|node| {
-            node.volatile.last_seen_at.is_some() && node.record.incarnation == request.incarnation
+            node.volatile.last_seen_at.is_some()
+                && node.record.incarnation == request.node_start_count
         });
 
         let AcceptedRegistration {
@@ -123,7 +132,7 @@ impl Registrar<'_> {
         if !is_already_announced {
             self.out.event(&ClusterEvent::Registered {
                 node: label.clone(),
-                incarnation: request.incarnation,
+                incarnation: request.node_start_count,
                 label_origin: label_origin.clone(),
             });
         }
@@ -141,7 +150,7 @@ impl Registrar<'_> {
         caller: &RegistrationCaller,
         request: &RegisterRequest,
     ) -> Result<(), CallRefusal> {
-        let now = self.out.input_time.now;
+        let now = self.out.input_time.monotonic_now;
         let key = &caller.key;
 
         let Some(node) = self.state.nodes.by_key(key) else {
@@ -149,13 +158,17 @@ impl Registrar<'_> {
                 matches!(caller.token_rights, Some(AdmissionTokenRights::Instance(_)))
                     || self.state.membership.has_named(key)
                     || self.state.genesis_validator_keys.contains(key)
-                    || self.state.endorsements.endorsed.contains_key(key);
+                    || self
+                        .state
+                        .endorsements
+                        .endorsement_by_node_key
+                        .contains_key(key);
             return self.state.nodes.check_rate_of_unknown_key(now, is_expected);
         };
 
         // The request counter begins again with each incarnation (start of the node). The first
         // call of a higher incarnation cannot be a replay, so skip the check.
-        if request.incarnation > node.record.incarnation {
+        if request.node_start_count > node.record.incarnation {
             return Ok(());
         }
         self.state
@@ -187,12 +200,12 @@ impl Registrar<'_> {
         let was_stopped = record
             .instance_label
             .as_ref()
-            .and_then(|instance| self.state.fleet.managed().get(instance))
+            .and_then(|instance| self.state.managed_nodes.managed().get(instance))
             .is_some_and(|managed| managed.record.deliberate_stop.is_some());
         if was_stopped && self.state.membership.has_or_gets_seat(&record.public_key) {
             self.state
-                .fleet
-                .extend_grace_period(self.out.input_time.now, START_GRACE);
+                .managed_nodes
+                .extend_grace_period(self.out.input_time.monotonic_now, START_GRACE);
         }
     }
 
@@ -204,7 +217,7 @@ impl Registrar<'_> {
         key: &PublicKey,
         request: &RegisterRequest,
     ) -> CallError {
-        let now = self.out.input_time.now;
+        let now = self.out.input_time.monotonic_now;
         if !self.state.nodes.allow_signed_refusal(now, key) {
             return CallRefusal::TooMany.into();
         }
@@ -213,7 +226,7 @@ impl Registrar<'_> {
         };
 
         let chain_id = chain.genesis_document.chain().id.0;
-        let notice = refusal_sign_bytes(chain_id, key, &request.process_id);
+        let notice = refusal_sign_bytes(chain_id, key, &request.random_run_id);
         CallError::OtherProcess {
             proof: self.settings.refusal_proof(&notice),
             refusal,
@@ -257,7 +270,7 @@ impl Registrar<'_> {
         // A node of release 0.5 sends no epoch, and checks only certificates that contain its own
         // vote. So prefer such a certificate to the highest one.
         let certificate_signed_by_node = match chain {
-            Some(chain) if request.epoch.is_none() => {
+            Some(chain) if request.next_block_epoch.is_none() => {
                 state.epoch_certificates.signed_by(chain, key)
             }
             _ => None,
@@ -265,18 +278,18 @@ impl Registrar<'_> {
         let certificate = certificate_signed_by_node.or(state.highest_certificate());
 
         let proofs = request
-            .epoch
+            .next_block_epoch
             .map(|epoch| frontier::proofs_for(state, key, epoch))
             .unwrap_or_default();
 
         // If the validator's epoch has ended, sign a hold: an order not to vote. The validator
         // needs it because it may be unable to verify any of the proofs.
-        let hold = match (chain, request.epoch) {
+        let hold = match (chain, request.next_block_epoch) {
             (Some(chain), Some(epoch)) if frontier::must_hold_validator(state, epoch) => {
                 let notice = hold_sign_bytes(
                     chain.genesis_document.chain().id.0,
                     key,
-                    &request.process_id,
+                    &request.random_run_id,
                 );
                 Some(self.settings.refusal_proof(&notice))
             }
@@ -285,30 +298,30 @@ impl Registrar<'_> {
 
         Ok(RegisterResponse {
             node_id: label.clone(),
-            role: candidates::role(state, &node.record, self.out.input_time.now),
+            role: candidates::role(state, &node.record, self.out.input_time.monotonic_now),
             highest_certificate: certificate.cloned().map(Box::new),
             frontier_proofs: proofs,
             order_not_to_vote: hold,
             is_registry_reading_backup: state
                 .backup_archive_reports
-                .awaits_first_report(self.out.input_time.now),
+                .awaits_first_report(self.out.input_time.monotonic_now),
             genesis: chain.map(|chain| chain.genesis_document.value().clone()),
             genesis_hash: chain
                 .filter(|chain| !chain.genesis_document.has_alloc())
                 .map(|chain| chain.genesis_document.hash()),
             nodes_missing_for_genesis: waiting_for,
             message,
-            authority_key: self.settings.authority.public(),
+            authority_key: self.settings.authority_signer.public(),
             heartbeat_interval_ms: state.rules.timings.heartbeat_interval.as_millis() as u64,
-            epoch: chain
-                .map(|chain| chain.validators.epoch())
+            registry_epoch: chain
+                .map(|chain| chain.validators_in_force.epoch())
                 .unwrap_or_default(),
         })
     }
 
     /// Builds, signs and stores the genesis, if enough nodes have registered.
     pub(crate) fn form_genesis_if_ready(&mut self) -> Result<(), GenesisError> {
-        if !self.state.holds_lease(self.out.input_time.now) {
+        if !self.state.holds_lease(self.out.input_time.monotonic_now) {
             return Ok(());
         }
         let Some(validators) = forming::genesis_validators(self.state) else {
@@ -323,7 +336,7 @@ impl Registrar<'_> {
                 node.is_some_and(|node| node.record.supported_versions.is_at_least(release))
             })
         };
-        let mut template = self.settings.genesis.clone();
+        let mut template = self.settings.genesis_template.clone();
         if all_validators_support(OldestRelease::V0_6) {
             template = template.preferring_compact_storage();
             if self.settings.genesis_prefers_short_signatures() {
@@ -334,7 +347,7 @@ impl Registrar<'_> {
             template = template.preferring_newest_release();
         }
 
-        let authority = &self.settings.authority;
+        let authority = &self.settings.authority_signer;
         let unix_seconds = self.out.input_time.wall_ms / 1_000;
         let document = template.build_genesis(&validators, &authority.public(), unix_seconds)?;
 
@@ -366,9 +379,11 @@ impl Registrar<'_> {
         mut heartbeat: Heartbeat,
     ) -> Result<HealthResponse, CallError> {
         let at = self.out.input_time;
-        self.state
-            .nodes
-            .check_replay_and_rate(at.now, &signed.key, signed.request_counter)?;
+        self.state.nodes.check_replay_and_rate(
+            at.monotonic_now,
+            &signed.key,
+            signed.request_counter,
+        )?;
         if heartbeat.equivocation_evidence.len() > MAX_MEMBERS {
             let fault = RequestFieldFault::TooMany { max: MAX_MEMBERS };
             let field = "evidence";
@@ -395,7 +410,13 @@ impl Registrar<'_> {
             .is_some_and(Node::has_lost_data);
         let has_just_lost_data = heartbeat.is_data_directory_lost && !had_lost_data;
 
-        heartbeats::heartbeat(self.state, at.now, at.wall_ms, &signed.key, heartbeat)?;
+        heartbeats::heartbeat(
+            self.state,
+            at.monotonic_now,
+            at.wall_ms,
+            &signed.key,
+            heartbeat,
+        )?;
 
         // Anybody with the join token can run an untrusted node, so these reports count only from
         // trusted nodes: those that have a seat or may get one.
@@ -462,14 +483,18 @@ impl Registrar<'_> {
         let at = self.out.input_time;
         let is_signed = signed.is_some();
         if let Some(signed) = signed {
-            self.state
-                .nodes
-                .check_replay_and_rate(at.now, &signed.key, signed.request_counter)?;
+            self.state.nodes.check_replay_and_rate(
+                at.monotonic_now,
+                &signed.key,
+                signed.request_counter,
+            )?;
             self.state.nodes.check_label(&signed.key, label)?;
             if let Some(node) = self.state.nodes.by_key(&signed.key) {
                 check_access(self.state, &node.record)?;
             }
-            self.state.nodes.note_alive(at.now, at.wall_ms, label);
+            self.state
+                .nodes
+                .note_alive(at.monotonic_now, at.wall_ms, label);
         }
         self.health_response(label, is_signed)
     }
@@ -481,7 +506,7 @@ impl Registrar<'_> {
     ) -> Result<HealthResponse, CallError> {
         let health = discovery::health(
             self.state,
-            self.out.input_time.now,
+            self.out.input_time.monotonic_now,
             label,
             counted_as_heartbeat,
         );

@@ -71,7 +71,7 @@ pub(crate) struct RegistrationCaller {
     /// What the caller's token allows.
     pub token_rights: Option<AdmissionTokenRights>,
     /// The time of the request, in milliseconds since 1970.
-    pub wall_ms: u64,
+    pub requested_at_wall_ms: u64,
 }
 
 /// Decides on a registration, without changing the state.
@@ -104,7 +104,7 @@ pub(crate) fn register(
         None => state.membership.has_named(&caller.key),
     };
     let is_endorsed = state.is_endorsed(&record.as_member());
-    let has_token_or_needs_none = grant.is_some() || state.rules.open_registration;
+    let has_token_or_needs_none = grant.is_some() || state.rules.is_registration_open;
     if !is_still_admitted && !is_endorsed && !has_token_or_needs_none {
         return Err(CallRefusal::JoinToken);
     }
@@ -134,8 +134,8 @@ fn unlabelled_record(
         node_number: 0,
         public_key: caller.key,
         volume_id: request.volume_id,
-        incarnation: request.incarnation,
-        process_id: request.process_id,
+        incarnation: request.node_start_count,
+        process_id: request.random_run_id,
         last_registration_counter: caller.request_counter,
         requested_first_genesis_seat: request.wants_first_genesis_seat,
         is_observer: request.role == Role::Observer,
@@ -145,10 +145,10 @@ fn unlabelled_record(
         software_version: request.software_version.clone(),
         zone: request.zone.clone(),
         supported_versions: request.supported_versions,
-        registered_ms: caller.wall_ms,
+        registered_at_ms: caller.requested_at_wall_ms,
         superseded_by: None,
         instance_label: None,
-        approval: match caller.token_rights {
+        seat_approval: match caller.token_rights {
             Some(AdmissionTokenRights::Validate) => SeatApproval::Approved,
             _ => SeatApproval::Undecided,
         },
@@ -156,7 +156,8 @@ fn unlabelled_record(
         admitted_by_endorsement: false,
         requested_label: old_record.and_then(|old| old.requested_label.clone()),
         is_archive_node: old_record.is_some_and(|old| old.is_archive_node),
-        keeps_all_blocks: old_record.is_some_and(|old| old.keeps_all_blocks),
+        is_designated_full_history_node: old_record
+            .is_some_and(|old| old.is_designated_full_history_node),
         full_history_data_bytes: old_record.map_or(0, |old| old.full_history_data_bytes),
         disk_growth: old_record.and_then(|old| old.disk_growth),
     }
@@ -175,9 +176,9 @@ fn admit_known_key(
     if old.volume_id != request.volume_id {
         return Err(CallRefusal::OtherVolume);
     }
-    if request.incarnation < old.incarnation {
+    if request.node_start_count < old.incarnation {
         return Err(CallRefusal::Incarnation {
-            received_incarnation: request.incarnation,
+            received_incarnation: request.node_start_count,
             registered_incarnation: old.incarnation,
         });
     }
@@ -185,14 +186,14 @@ fn admit_known_key(
     record.label = old.label.clone();
     record.node_number = old.node_number;
     record.instance_label = instance_of_known_key(state, now, old, grant);
-    if old.approval != SeatApproval::Undecided {
-        record.approval = old.approval;
+    if old.seat_approval != SeatApproval::Undecided {
+        record.seat_approval = old.seat_approval;
     }
 
     // `leaving` marks a node that the operator is taking out of service. Starting the node again
     // clears the mark, but only once it has lost its seat. Until then the departure is still in
     // progress, and a restart does not cancel it.
-    let is_same_incarnation = request.incarnation == old.incarnation;
+    let is_same_incarnation = request.node_start_count == old.incarnation;
     if is_same_incarnation || state.membership.has_or_gets_seat(&record.public_key) {
         record.requested_departure = old.requested_departure;
     }
@@ -204,7 +205,7 @@ fn admit_known_key(
         return Err(CallRefusal::Full);
     }
 
-    let label_origin = match &request.node_id {
+    let label_origin = match &request.requested_node_id {
         Some(requested) if *requested != old.label => {
             NodeLabelAssignment::UnchangedDespiteRequest {
                 label: old.label.clone(),
@@ -218,7 +219,7 @@ fn admit_known_key(
     // every registration, and are not worth a write to the store.
     let comparable_record = NodeRecord {
         last_registration_counter: old.last_registration_counter,
-        registered_ms: old.registered_ms,
+        registered_at_ms: old.registered_at_ms,
         ..record.clone()
     };
     Ok(AcceptedRegistration {
@@ -241,17 +242,17 @@ pub(crate) fn conflict_with_other_process(
 
     // The same process is no conflict. A request from another volume is refused later, with a more
     // specific reason.
-    if request.volume_id != old.volume_id || request.process_id == old.process_id {
+    if request.volume_id != old.volume_id || request.random_run_id == old.process_id {
         return None;
     }
 
     // A node increments its incarnation, a count of starts in its data directory, before it
     // registers. A new process without a higher incarnation therefore runs on a copy of the data
     // directory.
-    if request.incarnation <= old.incarnation {
+    if request.node_start_count <= old.incarnation {
         return Some(CallRefusal::OtherStart {
             label: old.label.clone(),
-            received_incarnation: request.incarnation,
+            received_incarnation: request.node_start_count,
             registered_incarnation: old.incarnation,
         });
     }
@@ -358,7 +359,9 @@ fn check_room_for_new_key(
 ) -> Result<(), CallRefusal> {
     let is_table_full = state.nodes.all().len() >= MAX_NODES_KNOWN;
     let is_stranger = match grant {
-        Some(AdmissionTokenRights::Instance(label)) => !state.fleet.managed().contains_key(label),
+        Some(AdmissionTokenRights::Instance(label)) => {
+            !state.managed_nodes.managed().contains_key(label)
+        }
         Some(AdmissionTokenRights::Validate) => false,
         Some(AdmissionTokenRights::Connect) | None => !state.may_validate(record),
     };
@@ -434,7 +437,7 @@ fn admit_new_key(
             state,
             now,
             &mut record,
-            request.node_id.as_ref(),
+            request.requested_node_id.as_ref(),
             free_label,
         )?
     };
@@ -526,7 +529,7 @@ fn is_label_of_living_node(state: &KernelState, now: Now, label: &NodeId) -> boo
 /// Returns whether a node cannot have a label by requesting it: another key or an instance has the
 /// label, another key has its number, or that number is far above all others.
 fn is_label_reserved(state: &KernelState, label: &NodeId) -> bool {
-    if state.nodes.all().contains_key(label) || state.fleet.managed().contains_key(label) {
+    if state.nodes.all().contains_key(label) || state.managed_nodes.managed().contains_key(label) {
         return true;
     }
     let Some(number) = label.number() else {
@@ -556,7 +559,8 @@ fn may_be_alive(state: &KernelState, now: Now, label: &NodeId) -> bool {
         // exception is a node that the registry runs and that has not called: its instance now runs
         // the process that is registering, so the old node is gone.
         Some(NodeState::Starting) => state.nodes.all().get(label).is_some_and(|node| {
-            node.volatile.last_seen_at.is_some() || state.fleet.managed_of(&node.record).is_none()
+            node.volatile.last_seen_at.is_some()
+                || state.managed_nodes.managed_of(&node.record).is_none()
         }),
         _ => false,
     }
@@ -572,7 +576,7 @@ fn check_request(request: &RegisterRequest) -> Result<(), CallRefusal> {
     if request.role == Role::Observer && request.wants_first_genesis_seat {
         return invalid("is_leader", RequestFieldFault::ObserverLeads);
     }
-    if request.incarnation == 0 {
+    if request.node_start_count == 0 {
         return invalid("incarnation", RequestFieldFault::Zero);
     }
 

@@ -27,19 +27,23 @@ pub(super) fn on_first_listing(
     nodes_with_data: &BTreeSet<NodeId>,
     out: &mut EffectCollector,
 ) {
-    let is_starting_chain = state.fleet.was_shut_down()
+    let is_starting_chain = state.managed_nodes.was_shut_down()
         || state.store_provenance.is_unconfirmed()
-        || !state.fleet.managed().values().any(ManagedNode::is_running)
+        || !state
+            .managed_nodes
+            .managed()
+            .values()
+            .any(ManagedNode::is_running)
         || !quorum_may_be_running(state);
 
     if is_starting_chain {
         for label in nodes_to_revive(state, nodes_with_data) {
-            state.fleet.revive(&label, out);
+            state.managed_nodes.revive(&label, out);
         }
     } else {
         note_unobserved_stops(state, ended, out);
     }
-    state.fleet.note_startup(is_starting_chain, out);
+    state.managed_nodes.note_startup(is_starting_chain, out);
 }
 
 /// Returns the stopped nodes that are to run again when the whole chain starts: all of them if
@@ -59,7 +63,7 @@ fn nodes_to_revive(state: &KernelState, nodes_with_data: &BTreeSet<NodeId>) -> V
 
         // Also start a node that may be a spare (a standby for a seat). If it stayed stopped, it
         // would be removed, and its replacement would have to download the whole state.
-        let may_be_spare = state.rules.spare_nodes > 0
+        let may_be_spare = state.rules.spare_node_count > 0
             && record.created_by == InstanceOrigin::Registry
             && !record.is_observer;
 
@@ -69,7 +73,7 @@ fn nodes_to_revive(state: &KernelState, nodes_with_data: &BTreeSet<NodeId>) -> V
             && !mutant!(StartKeepsStopped)
     };
 
-    let managed_nodes = state.fleet.managed();
+    let managed_nodes = state.managed_nodes.managed();
     let are_all_stopped = managed_nodes
         .values()
         .all(|managed| managed.record.deliberate_stop.is_some());
@@ -87,14 +91,14 @@ fn quorum_may_be_running(state: &KernelState) -> bool {
         return true;
     };
 
-    let running = chain.validators.members().iter().filter(|member| {
+    let running = chain.validators_in_force.members().iter().filter(|member| {
         let managed = match state.nodes.by_key(&member.public_key) {
-            Some(node) => state.fleet.managed_of(&node.record),
-            None => state.fleet.managed().get(&member.node_id),
+            Some(node) => state.managed_nodes.managed_of(&node.record),
+            None => state.managed_nodes.managed().get(&member.node_id),
         };
         managed.is_none_or(ManagedNode::is_running)
     });
-    running.count() >= chain.validators.quorum()
+    running.count() >= chain.validators_in_force.quorum()
 }
 
 /// Records the nodes that somebody stopped while no registry was running.
@@ -105,11 +109,15 @@ fn note_unobserved_stops(
 ) {
     for listed in ended {
         let label = &listed.instance.node;
-        let is_planned_restart = state.feature_requests.restarting_instance.as_ref() == Some(label);
+        let is_planned_restart = state
+            .planner_requests_from_features
+            .restarting_instance
+            .as_ref()
+            == Some(label);
         if listed.exit != Some(InstanceExit::Clean) || is_planned_restart {
             continue;
         }
-        let Some(managed) = state.fleet.managed().get(label) else {
+        let Some(managed) = state.managed_nodes.managed().get(label) else {
             continue;
         };
 
@@ -117,9 +125,11 @@ fn note_unobserved_stops(
         let is_exit_explained = record.deliberate_stop.is_some() || record.awaits_stop();
         let was_ever_started = record.spawn_attempts > 0;
         if was_ever_started && !is_exit_explained {
-            state
-                .fleet
-                .store_deliberate_stop(label, DeliberateStop::WhileRegistryDown, out);
+            state.managed_nodes.store_deliberate_stop(
+                label,
+                DeliberateStop::WhileRegistryDown,
+                out,
+            );
         }
     }
 }

@@ -64,7 +64,7 @@ pub struct SentDirectives {
     /// node has its own sequence, so that a number reported by one node cannot raise another's.
     last_directive_number: u64,
     /// The registry start that was last introduced to the node.
-    introduced_registry_start: Option<RegistryStart>,
+    last_announced_registry_start: Option<RegistryStart>,
     /// The number of the recovery record that was last sent.
     recovery_record_epoch: Option<Epoch>,
     peers: Option<Vec<PeerEntry>>,
@@ -149,7 +149,7 @@ fn can_send_record(signed: &SignedRecord, versions: &SupportedVersions) -> bool 
         .ownership
         .as_deref()
         .is_none_or(|ownership| versions.supports_ownership(ownership));
-    supports_kind && supports_ownership && !signed.signature.is_missing()
+    supports_kind && supports_ownership && !signed.authority_signature.is_missing()
 }
 
 /// Returns the records that changed the owners after `epoch`, oldest first, as many as fit into one
@@ -185,7 +185,7 @@ impl ControlStreamHandler<'_> {
         number: u64,
     ) -> Result<ControlStream, CallError> {
         self.state.nodes.check_replay_and_rate(
-            self.out.input_time.now,
+            self.out.input_time.monotonic_now,
             &signed.key,
             signed.request_counter,
         )?;
@@ -241,8 +241,8 @@ impl ControlStreamHandler<'_> {
         // Send the introduction first. It identifies this run (start) of the registry, and the node
         // decides from it whether to accept the other directives.
         let current_start = self.recovery.durable().registry_starts.last().copied();
-        if sent.introduced_registry_start != current_start {
-            sent.introduced_registry_start = current_start;
+        if sent.last_announced_registry_start != current_start {
+            sent.last_announced_registry_start = current_start;
             directives.push(self.recovery.introduction());
 
             // Send the peers and the barred keys again. If the node refused the registry's previous
@@ -261,7 +261,7 @@ impl ControlStreamHandler<'_> {
         let chain = self.state.membership.chain();
         let is_peer_list = |directive: &Directive| matches!(directive, Directive::Peers { .. });
         let needs_owner_changes =
-            self.settings.appointment.is_some() && directives.iter().any(is_peer_list);
+            self.settings.authority_appointment.is_some() && directives.iter().any(is_peer_list);
         let mut owner_changes = match chain {
             Some(chain) if needs_owner_changes => owner_changes_after(chain, node_epoch),
             _ => Vec::new(),
@@ -288,11 +288,11 @@ impl ControlStreamHandler<'_> {
             );
             let signature = self
                 .settings
-                .authority
+                .authority_signer
                 .sign(&unsigned.signable().bytes(form));
             signed_directives.push(SignedDirective {
                 signature,
-                appointment: self.settings.appointment.clone(),
+                signer_appointment: self.settings.authority_appointment.clone(),
                 owner_change_records: attached_owner_changes,
                 ..unsigned
             });
@@ -318,7 +318,7 @@ impl ControlStreamHandler<'_> {
         answer: ControlAnswer,
     ) -> Result<Option<(RecoveryAnswer, Option<Notice>)>, CallError> {
         self.state.nodes.check_replay_and_rate(
-            self.out.input_time.now,
+            self.out.input_time.monotonic_now,
             &signed.key,
             signed.request_counter,
         )?;
@@ -382,11 +382,11 @@ fn is_credible(answer: &RecoveryAnswer, known_starts: &[RegistryStart], generati
     let are_starts_credible = answer
         .newest_registry_start
         .into_iter()
-        .chain(ballots().map(|ballot| ballot.registry_start))
+        .chain(ballots().map(|ballot| ballot.opening_registry_run))
         .all(|start| start.start_number <= max_credible_counter);
     let are_attempts_credible = ballots().all(|ballot| {
-        ballot.attempt <= MAX_ATTEMPTS
-            || ballot.registry_start.start_number <= last_of_earlier_generations
+        ballot.attempt_number <= MAX_ATTEMPTS
+            || ballot.opening_registry_run.start_number <= last_of_earlier_generations
     });
     are_starts_credible && are_attempts_credible
 }

@@ -75,11 +75,11 @@ pub struct TrackedChain {
     /// Keys that a record has named as validators.
     seated_epochs_by_validator: BTreeMap<PublicKey, ValidatorEpochSpan>,
     /// The newest restart record.
-    last_restart_epoch: Option<Epoch>,
+    last_chain_restart_epoch: Option<Epoch>,
     /// Height and hash of the blocks that recovery and forced records made final.
     blocks_finalized_by_recovery: BTreeSet<(Height, Hash)>,
     /// Validators of the epoch in force.
-    pub validators: ValidatorSet,
+    pub validators_in_force: ValidatorSet,
     /// The last epoch that began with accepted data loss; 0 if none did.
     timeline_first_epoch: Epoch,
     /// Forks that the records of the lineage activate.
@@ -92,7 +92,7 @@ pub struct TrackedChain {
     pub highest_params_record_version: u32,
     /// Whether the lineage reaches back to the genesis. After a restart from a snapshot it does
     /// not.
-    pub has_all_records: bool,
+    pub has_records_since_genesis: bool,
     /// Whether the lineage starts with a restart record that is signed in the short form. An
     /// earlier record, which this store lacks, must then have enabled that form.
     is_first_restart_short_signed: bool,
@@ -158,7 +158,7 @@ impl TrackedChain {
         Self {
             validator_sets: [(number, validators.clone())].into(),
             seated_epochs_by_validator: named.collect(),
-            last_restart_epoch: (record.record.kind == RecordKind::Restart).then_some(number),
+            last_chain_restart_epoch: (record.record.kind == RecordKind::Restart).then_some(number),
             blocks_finalized_by_recovery: BTreeSet::new(),
             proposed_changes: BTreeMap::new(),
             successors_by_record_hash: BTreeMap::new(),
@@ -167,12 +167,12 @@ impl TrackedChain {
             params: ChainParams::of_genesis(&document).into(),
             last_params_epoch: None,
             highest_params_record_version: 0,
-            has_all_records: true,
+            has_records_since_genesis: true,
             is_first_restart_short_signed: false,
             timeline_first_epoch: Epoch(0),
             genesis_document: document,
             epoch_records: [(number, record)].into(),
-            validators,
+            validators_in_force: validators,
             forks: ForkSchedule::default(),
             pending_epoch_record: None,
             pending_record_signed_at: Now::ZERO,
@@ -187,7 +187,7 @@ impl TrackedChain {
         let set = ValidatorSet::new(
             &self.genesis_document.chain(),
             record,
-            self.validators.rule(),
+            self.validators_in_force.rule(),
         );
 
         for member in set.members() {
@@ -199,7 +199,7 @@ impl TrackedChain {
             span.last = span.last.max(number);
         }
         if record.kind == RecordKind::Restart {
-            self.last_restart_epoch = self.last_restart_epoch.max(Some(number));
+            self.last_chain_restart_epoch = self.last_chain_restart_epoch.max(Some(number));
         }
         self.validator_sets.insert(number, set);
 
@@ -218,9 +218,9 @@ impl TrackedChain {
             self.proposed_changes.remove(&number);
         }
 
-        if let Some(handover) = &record.handover {
+        if let Some(handover) = &record.lost_epoch_handover {
             self.blocks_finalized_by_recovery
-                .insert((record.base_height, handover.base_block_hash));
+                .insert((record.starts_after_height, handover.base_block_hash));
         }
         self.epoch_records.insert(number, signed);
     }
@@ -229,7 +229,7 @@ impl TrackedChain {
     /// that record and all its predecessors.
     pub fn enter(&mut self, epoch: Epoch) {
         if let Some(set) = self.validator_sets.get(&epoch) {
-            self.validators = set.clone();
+            self.validators_in_force = set.clone();
         }
 
         // The pending record is either this one, or a rival successor of the epoch that has just
@@ -242,12 +242,12 @@ impl TrackedChain {
             .collect();
         self.ownership_history = OwnershipHistory::of(self.lineage());
 
-        let last_data_loss =
-            self.epoch_records
-                .range(..=self.validators.epoch())
-                .rfind(|(_, signed)| {
-                    matches!(signed.record.kind, RecordKind::Forced | RecordKind::Restart)
-                });
+        let last_data_loss = self
+            .epoch_records
+            .range(..=self.validators_in_force.epoch())
+            .rfind(|(_, signed)| {
+                matches!(signed.record.kind, RecordKind::Forced | RecordKind::Restart)
+            });
         self.timeline_first_epoch = last_data_loss
             .map(|(number, _)| *number)
             .unwrap_or_default();
@@ -262,7 +262,7 @@ impl TrackedChain {
             .unwrap_or(0);
 
         let oldest_epoch = self.lineage().last().map(|record| record.number);
-        self.has_all_records = oldest_epoch == Some(Epoch(0));
+        self.has_records_since_genesis = oldest_epoch == Some(Epoch(0));
         self.is_first_restart_short_signed = oldest_epoch
             .and_then(|number| self.epoch_records.get(&number))
             .is_some_and(|signed| self.is_short_form_restart(signed));
@@ -275,7 +275,7 @@ impl TrackedChain {
         }
 
         let appointed_key = signed
-            .appointment
+            .authority_appointment
             .as_ref()
             .map(|appointment| appointment.authority_key);
         let Some(signer) = appointed_key.or(self.authorities.first_authority_key) else {
@@ -298,8 +298,11 @@ impl TrackedChain {
 
     /// Returns the records that took force, from the current one back to the oldest in the store.
     fn lineage(&self) -> impl Iterator<Item = &EpochRecord> {
-        let mut next_hash = self.validators.record_hash();
-        let sets = self.validator_sets.range(..=self.validators.epoch()).rev();
+        let mut next_hash = self.validators_in_force.record_hash();
+        let sets = self
+            .validator_sets
+            .range(..=self.validators_in_force.epoch())
+            .rev();
         sets.filter_map(move |(epoch, set)| {
             let signed = self.epoch_records.get(epoch)?;
             if set.record_hash() != next_hash {
@@ -317,9 +320,10 @@ impl TrackedChain {
         let changes_newest_first: Vec<(ForkChange, Height)> = self
             .lineage()
             .filter_map(|record| match record.kind {
-                RecordKind::Fork(change) => {
-                    Some((change, Height(record.base_height.0.saturating_add(1))))
-                }
+                RecordKind::Fork(change) => Some((
+                    change,
+                    Height(record.starts_after_height.0.saturating_add(1)),
+                )),
                 _ => None,
             })
             .collect();
@@ -390,7 +394,7 @@ impl TrackedChain {
         Some(proposal.with_outcome(
             successor,
             next_change,
-            &self.validators,
+            &self.validators_in_force,
             may_still_be_carried,
         ))
     }
@@ -428,9 +432,9 @@ impl TrackedChain {
 
     /// Returns whether a record has a motion that a block above `head` could still carry.
     pub(crate) fn is_motion_open(&self, record: &EpochRecord, head: Height) -> bool {
-        let amended = record.motion().map(|motion| motion.amends);
+        let amended = record.motion().map(|motion| motion.amended_governance);
         amended.is_some()
-            && amended == self.validators.governance()
+            && amended == self.validators_in_force.governance()
             && !self.has_expired(record, head)
     }
 
@@ -448,7 +452,7 @@ impl TrackedChain {
     /// Returns whether any proposal [is withdrawing](Self::is_withdrawing).
     pub(crate) fn has_proposal_to_withdraw(&self, head: Height) -> bool {
         // Older proposals are settled. Reading them would cost more as the chain gets older.
-        let in_force = &self.validators;
+        let in_force = &self.validators_in_force;
         let first_unsettled = in_force
             .governance()
             .map_or(in_force.epoch(), |id| id.epoch);
@@ -506,7 +510,7 @@ impl TrackedChain {
 
     /// Returns whether a restart record has a higher number than `epoch`.
     pub(crate) fn has_restart_after(&self, epoch: Epoch) -> bool {
-        self.last_restart_epoch > Some(epoch)
+        self.last_chain_restart_epoch > Some(epoch)
     }
 
     /// Returns whether any record names a validator with this label.
@@ -534,11 +538,13 @@ impl TrackedChain {
         // The pending record's base height was the chain's head when it was signed. A record that
         // expires above that height had therefore not expired when it was replaced.
         let pending_base = match &self.pending_epoch_record {
-            Some(pending) if pending.record.kind.is_planned() => Some(pending.record.base_height),
+            Some(pending) if pending.record.kind.is_planned() => {
+                Some(pending.record.starts_after_height)
+            }
             _ => None,
         };
 
-        let in_force = &self.validators;
+        let in_force = &self.validators_in_force;
         let may_be_carried = move |record: &EpochRecord| {
             record.kind.is_planned()
                 && record.predecessor_hash == in_force.record_hash()
@@ -572,20 +578,25 @@ impl TrackedChain {
                     && matches!(proposal.change, ProposedChange::Owners { .. })
             })
             .filter_map(|proposal| proposal.signed_record.record.ownership.as_deref());
-        self.validators.ownership().into_iter().chain(proposed)
+        self.validators_in_force
+            .ownership()
+            .into_iter()
+            .chain(proposed)
     }
 
     /// Returns whether the charter bars a node, or the owner of its last seat has revoked it.
     pub fn bars(&self, node: &PublicKey) -> bool {
-        self.validators.ownership().is_some_and(|ownership| {
-            ownership.is_barred(node, self.ownership_history.last_owner_by_node.get(node))
-        })
+        self.validators_in_force
+            .ownership()
+            .is_some_and(|ownership| {
+                ownership.is_barred(node, self.ownership_history.last_owner_by_node.get(node))
+            })
     }
 
     /// Returns the pending record if it waits for the external signer.
     pub fn unsigned_record(&self) -> Option<&SignedRecord> {
         let pending = self.pending_epoch_record.as_ref();
-        pending.filter(|signed| signed.signature.is_missing())
+        pending.filter(|signed| signed.authority_signature.is_missing())
     }
 
     /// Returns when the pending record may be replaced.
@@ -603,7 +614,9 @@ impl TrackedChain {
             .next_back()
             .copied()
             .unwrap_or_default();
-        let used_numbers = highest_number.0.saturating_sub(self.validators.epoch().0);
+        let used_numbers = highest_number
+            .0
+            .saturating_sub(self.validators_in_force.epoch().0);
         let timeout = if used_numbers < MAX_EPOCH_STEP / 2 {
             RECORD_TIMEOUT
         } else {
@@ -628,7 +641,7 @@ impl TrackedChain {
             validator_sets: &self.validator_sets,
             genesis_height: self.genesis_document.origin(),
             blocks_finalized_by_recovery: &self.blocks_finalized_by_recovery,
-            in_force: self.validators.epoch(),
+            epoch_in_force: self.validators_in_force.epoch(),
             newest_pending_planned_epoch: newest_planned,
             oldest_pending_planned_epoch: oldest_planned,
             pending_recovery_epoch: pending_recovery,
@@ -640,10 +653,11 @@ impl TrackedChain {
     /// sent to members that return from an earlier epoch.
     pub fn newest_recovery(&self) -> Option<&SignedRecord> {
         self.epoch_records
-            .range(..=self.validators.epoch())
+            .range(..=self.validators_in_force.epoch())
             .map(|(_, signed)| signed)
             .rfind(|signed| {
-                signed.record.kind.takes_effect_between_blocks() && !signed.signature.is_missing()
+                signed.record.kind.takes_effect_between_blocks()
+                    && !signed.authority_signature.is_missing()
             })
     }
 
@@ -703,13 +717,14 @@ impl TrackedChain {
     /// up to `head`.
     pub fn awaits_first_block(&self, head: Height) -> bool {
         self.record().is_some_and(|signed| {
-            signed.record.kind.takes_effect_between_blocks() && head <= signed.record.base_height
+            signed.record.kind.takes_effect_between_blocks()
+                && head <= signed.record.starts_after_height
         })
     }
 
     /// Returns the signed record of the epoch in force.
     pub fn record(&self) -> Option<&SignedRecord> {
-        self.epoch_records.get(&self.validators.epoch())
+        self.epoch_records.get(&self.validators_in_force.epoch())
     }
 
     /// Signs a planned record with these members and owners, under a number that was never used.
@@ -774,14 +789,14 @@ impl TrackedChain {
                 RecordKind::Params(ParamsChange::Withdraw) => pending.record.kind.is_planned(),
                 _ => pending.record.kind.params().is_some(),
             };
-            if pending.signature.is_missing() || !may_replace_pending {
+            if pending.authority_signature.is_missing() || !may_replace_pending {
                 return None;
             }
         }
 
-        let members = self.validators.members().to_vec();
+        let members = self.validators_in_force.members().to_vec();
         let ownership = self
-            .validators
+            .validators_in_force
             .ownership()
             .map(|ownership| Box::new(ownership.for_next_epoch()));
         let record = self.next_record(kind, members, ownership, head, wall_ms, settings);
@@ -790,7 +805,7 @@ impl TrackedChain {
 
     /// Returns the additional lifetime of a record that owners must approve.
     fn approval_lifetime_blocks(&self) -> u64 {
-        match self.validators.governance() {
+        match self.validators_in_force.governance() {
             Some(_) => MOTION_LIFETIME_BLOCKS,
             None => APPROVAL_LIFETIME_BLOCKS,
         }
@@ -801,7 +816,7 @@ impl TrackedChain {
         let change_delay_secs = self.genesis_document.axolotl().change_delay().as_secs();
         let mut lifetime_blocks =
             RECORD_LIFETIME_BLOCKS + change_delay_secs * MAX_BLOCKS_PER_SECOND;
-        if kind.changes_rules() && self.validators.ownership().is_some() {
+        if kind.changes_rules() && self.validators_in_force.ownership().is_some() {
             lifetime_blocks += self.approval_lifetime_blocks();
         }
 
@@ -835,7 +850,7 @@ impl TrackedChain {
         // Never use a lower base than the pending record's. Records then expire in the order in
         // which they were signed, unless one names an activation height.
         let base_height = match &self.pending_epoch_record {
-            Some(pending) => head.max(pending.record.base_height),
+            Some(pending) => head.max(pending.record.starts_after_height),
             None => head,
         };
         let highest_number = self
@@ -849,17 +864,17 @@ impl TrackedChain {
         let mut record = EpochRecord {
             number: Epoch(highest_number.0 + 1),
             kind,
-            predecessor_hash: self.validators.record_hash(),
+            predecessor_hash: self.validators_in_force.record_hash(),
             members,
-            base_height,
+            starts_after_height: base_height,
             expiry_height: Some(expiry_height),
-            handover: None,
+            lost_epoch_handover: None,
             ownership,
         };
         complete_charter(
             &mut record,
-            self.validators.ownership(),
-            settings.appointment.as_deref(),
+            self.validators_in_force.ownership(),
+            settings.authority_appointment.as_deref(),
         );
         motions::complete_governance(self, &mut record, wall_ms);
 
@@ -868,7 +883,7 @@ impl TrackedChain {
             RecordKind::Planned | RecordKind::Params(ParamsChange::Withdraw)
         );
         if may_replace_proposal {
-            let approval_blocks = if deciding_owners(&self.validators, &record).is_some() {
+            let approval_blocks = if deciding_owners(&self.validators_in_force, &record).is_some() {
                 self.approval_lifetime_blocks()
             } else {
                 0
@@ -881,7 +896,7 @@ impl TrackedChain {
             let latest_proposal_expiry = self
                 .proposals()
                 .take_while(|proposal| {
-                    proposal.preceding_validator_set.epoch() == self.validators.epoch()
+                    proposal.preceding_validator_set.epoch() == self.validators_in_force.epoch()
                 })
                 .filter_map(|proposal| proposal.signed_record.record.expiry_height)
                 .max();
@@ -893,13 +908,13 @@ impl TrackedChain {
     /// Returns how many of `set_size` validators must report something before it counts as true:
     /// one more than can be Byzantine.
     pub(crate) fn min_credible_reports(&self, set_size: usize) -> usize {
-        self.validators.rule().byzantine_faults(set_size) + 1
+        self.validators_in_force.rule().byzantine_faults(set_size) + 1
     }
 
     /// Advances the head's timestamp to one that an honest validator has reached without leaving
     /// the epoch in force. A motion that expires earlier can then not have been carried by a block.
     pub(super) fn note_head_timestamps(&mut self, reports: &[NodeChainReport]) {
-        let in_force = &self.validators;
+        let in_force = &self.validators_in_force;
         let mut timestamps: Vec<u64> = reports
             .iter()
             .filter(|report| report.epoch == in_force.epoch() && in_force.contains(&report.key))
@@ -930,13 +945,13 @@ impl TrackedChain {
         let validators_past_expiry = reports
             .iter()
             .filter(|report| {
-                self.validators.contains(&report.key)
+                self.validators_in_force.contains(&report.key)
                     && report.height.0 >= void_height
-                    && report.epoch == self.validators.epoch()
+                    && report.epoch == self.validators_in_force.epoch()
             })
             .count();
         let has_expired = validators_past_expiry
-            >= self.min_credible_reports(self.validators.len())
+            >= self.min_credible_reports(self.validators_in_force.len())
             || self.has_motion_expired(&pending.record);
         let is_void = has_expired && self.unsigned_record().is_none();
         is_void.then_some(PendingRecordOutcome::Void(pending.record.number))
@@ -980,14 +995,14 @@ impl TrackedChain {
             })
         };
 
-        let in_force = self.validators.epoch();
+        let in_force = self.validators_in_force.epoch();
         let unknown_epochs: Vec<Epoch> = reports
             .iter()
-            .filter(|report| self.validators.contains(&report.key))
+            .filter(|report| self.validators_in_force.contains(&report.key))
             .filter(|report| report.epoch >= in_force && !is_in_store(report))
             .map(|report| report.epoch)
             .collect();
-        if unknown_epochs.len() < self.min_credible_reports(self.validators.len()) {
+        if unknown_epochs.len() < self.min_credible_reports(self.validators_in_force.len()) {
             return None;
         }
         unknown_epochs.into_iter().max()
@@ -995,7 +1010,7 @@ impl TrackedChain {
 
     /// Returns whether owners or offline keys govern the chain, and not the operator alone.
     pub fn is_governed(&self) -> bool {
-        self.authorities.offline_keys.is_some() || self.validators.ownership().is_some()
+        self.authorities.offline_keys.is_some() || self.validators_in_force.ownership().is_some()
     }
 
     /// Returns the keys that may sign this chain's records.

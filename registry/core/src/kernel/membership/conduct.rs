@@ -27,7 +27,7 @@ pub struct ValidatorConduct {
     vote_silences: BTreeMap<PublicKey, VoteSilence>,
     last_unheard_validator_replacement: Option<LastUnheardValidatorReplacement>,
     /// For each key that equivocated, since when this process has known that, and the proof.
-    equivocations: BTreeMap<PublicKey, (Now, Equivocation)>,
+    equivocations_with_detection_time: BTreeMap<PublicKey, (Now, Equivocation)>,
 }
 
 impl ValidatorConduct {
@@ -46,7 +46,7 @@ impl ValidatorConduct {
             leader: None,
             vote_silences: BTreeMap::new(),
             last_unheard_validator_replacement: last_swap,
-            equivocations,
+            equivocations_with_detection_time: equivocations,
         }
     }
 
@@ -66,7 +66,7 @@ impl ValidatorConduct {
 
     /// Returns the keys that signed two conflicting messages, and since when that is known.
     pub(crate) fn equivocations(&self) -> &BTreeMap<PublicKey, (Now, Equivocation)> {
-        &self.equivocations
+        &self.equivocations_with_detection_time
     }
 
     /// Returns whether this node lost its seat in the last swap, and has not restarted since.
@@ -77,7 +77,7 @@ impl ValidatorConduct {
                 |LastUnheardValidatorReplacement {
                      replacement: swap, ..
                  }| {
-                    swap.replaced == record.public_key
+                    swap.replaced_validator_key == record.public_key
                         && swap.replaced_node_incarnation == record.incarnation
                 },
             )
@@ -108,14 +108,14 @@ impl ValidatorConduct {
         proof: Equivocation,
         out: &mut EffectCollector,
     ) {
-        let now = out.input_time.now;
+        let now = out.input_time.monotonic_now;
         out.persist(StoreWrite::Equivocation(Box::new(proof.clone())));
         out.event(&ClusterEvent::Equivocated {
             node,
             symptom: proof.symptom(now, now),
         });
         out.push(Effect::Replan);
-        self.equivocations
+        self.equivocations_with_detection_time
             .insert(*proof.evidence.validator(), (now, proof));
     }
 }
@@ -134,7 +134,7 @@ impl LastUnheardValidatorReplacement {
     /// process that starts at the wall-clock time `wall_ms`.
     pub(crate) fn restored(swap: UnheardValidatorReplacement, wall_ms: u64) -> Self {
         // The clock of the process starts at zero, so the remaining time is also the deadline.
-        let elapsed = Duration::from_millis(wall_ms.saturating_sub(swap.at_ms));
+        let elapsed = Duration::from_millis(wall_ms.saturating_sub(swap.decided_at_ms));
         Self {
             replacement: swap,
             next_replacement_allowed_at: SWAP_INTERVAL.saturating_sub(elapsed),

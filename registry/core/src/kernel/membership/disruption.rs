@@ -17,7 +17,7 @@ pub struct DisruptionBudget {
     /// The epoch in force.
     pub epoch: Epoch,
     /// Number of validators that must stay available. With 0, all of them may be stopped.
-    pub min_available: usize,
+    pub min_available_validators: usize,
     /// Instances whose nodes vote.
     pub validators: BTreeSet<NodeId>,
     /// Instances whose nodes have no seat, or are about to lose it. An instance that is in neither

@@ -13,12 +13,12 @@ use crate::mutant;
 /// Completes a planned record that succeeds the epoch in force: sets its link to the governance,
 /// and the barred keys that follow from its motion.
 pub(super) fn complete_governance(chain: &TrackedChain, record: &mut EpochRecord, wall_ms: u64) {
-    let old = &chain.validators;
+    let old = &chain.validators_in_force;
     let motion = needs_motion(old, record)
         .then(|| motion_for(chain, record, wall_ms))
         .flatten();
 
-    let allows_motions = OldestRelease::has_motions(chain.params.newest().oldest_release);
+    let allows_motions = OldestRelease::has_motions(chain.params.newest().oldest_allowed_release);
     let enables_motions = record.enables_motions() || (old.ownership().is_none() && allows_motions);
 
     record.link_to_governance_of(old);
@@ -43,7 +43,7 @@ pub(super) fn complete_governance(chain: &TrackedChain, record: &mut EpochRecord
 /// A new motion's lifetime counts from the head's timestamp, because its expiry is compared with
 /// block timestamps. The registry's clock is used only while too few validators report a timestamp.
 fn motion_for(chain: &TrackedChain, record: &EpochRecord, wall_ms: u64) -> Option<Motion> {
-    let old = &chain.validators;
+    let old = &chain.validators_in_force;
     let change = ProposedChange::of(old, record);
 
     let open_motion = chain
@@ -51,7 +51,7 @@ fn motion_for(chain: &TrackedChain, record: &EpochRecord, wall_ms: u64) -> Optio
         .next()
         .filter(|newest| Some(newest.change) == change.as_ref())
         .map(|newest| &newest.signed_record.record)
-        .filter(|earlier| chain.is_motion_open(earlier, record.base_height))
+        .filter(|earlier| chain.is_motion_open(earlier, record.starts_after_height))
         .and_then(EpochRecord::motion);
     if let Some(motion) = open_motion
         && !mutant!(MotionRewritten)
@@ -74,7 +74,7 @@ pub(super) fn inherited_approvals(chain: &TrackedChain, signed: &SignedRecord) -
 
     chain.authorities().new_approvals(
         &chain.genesis_document.chain(),
-        &chain.validators,
+        &chain.validators_in_force,
         signed,
         &newest.signed_record.approvals,
     )

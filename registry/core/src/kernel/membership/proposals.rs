@@ -103,7 +103,7 @@ impl<'a> TrackedGovernanceProposal<'a> {
         if successor.number == record.number {
             return GovernanceProposalOutcome::InForce;
         }
-        if record.expiry_height <= Some(successor.base_height) {
+        if record.expiry_height <= Some(successor.starts_after_height) {
             return GovernanceProposalOutcome::Expired;
         }
         if self.is_withdrawn_by(successor) {
@@ -112,7 +112,7 @@ impl<'a> TrackedGovernanceProposal<'a> {
 
         let is_motion_valid = record
             .motion()
-            .is_some_and(|motion| Some(motion.amends) == in_force.governance());
+            .is_some_and(|motion| Some(motion.amended_governance) == in_force.governance());
         match next_change {
             Some(change) if change == self.change => GovernanceProposalOutcome::Reissued,
             Some(_) if is_motion_valid => GovernanceProposalOutcome::Superseded,

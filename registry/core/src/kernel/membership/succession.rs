@@ -3,7 +3,7 @@
 //! The store may be a copy from before a change of the validators, a thief of the authority key may
 //! have signed the change, or a new authority may have started from the genesis. While more
 //! validators than can be Byzantine report an unknown epoch, this registry changes nothing
-//! ([`Fence::OldStore`](crate::reason::Fence)).
+//! (see [`RegistryFenceReason`](crate::reason::RegistryFenceReason)).
 //!
 //! The registry asks the validators of its own last epoch which record succeeded that epoch. Once
 //! more of them agree than can be Byzantine, the answer is true. In this way the store catches up
@@ -28,7 +28,7 @@ pub(super) struct SuccessorRecordPoll {
     /// When the validators were last asked.
     last_asked_at: Option<Now>,
     /// The record that each validator last reported, with its hash.
-    answers: BTreeMap<PublicKey, (Hash, SignedRecord)>,
+    reported_record_by_validator: BTreeMap<PublicKey, (Hash, SignedRecord)>,
 }
 
 impl SuccessorRecordPoll {
@@ -53,7 +53,7 @@ impl SuccessorRecordPoll {
     ) -> Option<SignedRecord> {
         let record = &signed.record;
         let chain_ref = chain.genesis_document.chain();
-        let in_force = &chain.validators;
+        let in_force = &chain.validators_in_force;
 
         let is_plausible = in_force.contains(&key)
             && record.predecessor_hash == in_force.record_hash()
@@ -70,11 +70,12 @@ impl SuccessorRecordPoll {
         }
 
         let hash = record.hash(&chain_ref);
-        self.answers.insert(key, (hash, signed));
+        self.reported_record_by_validator
+            .insert(key, (hash, signed));
 
         // Answers from before a change of the epoch count only if their authors still have a seat.
         let agreeing_validators = self
-            .answers
+            .reported_record_by_validator
             .iter()
             .filter(|(author, (reported, _))| *reported == hash && in_force.contains(author))
             .count();
@@ -83,7 +84,9 @@ impl SuccessorRecordPoll {
             return None;
         }
 
-        let (_, signed) = std::mem::take(self).answers.remove(&key)?;
+        let (_, signed) = std::mem::take(self)
+            .reported_record_by_validator
+            .remove(&key)?;
         Some(signed)
     }
 }

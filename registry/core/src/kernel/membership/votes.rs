@@ -99,7 +99,7 @@ struct VoteSilenceTally<'a> {
     /// Number of members that receive its votes, except for the leader.
     non_leaders_receiving_votes: usize,
     /// Whether the leader receives its votes.
-    is_received_by_leader: bool,
+    does_leader_receive_votes: bool,
 }
 
 /// Returns whether a reporter misses the votes of every other member, which points to a fault in
@@ -148,7 +148,7 @@ pub fn find_silent_members(
             let is_leader = reporter.is_leader && !mutant!(OneReportCounts);
             let misses_votes = report.is_silent(reporter.head);
             if is_leader {
-                tally.is_received_by_leader |= !misses_votes;
+                tally.does_leader_receive_votes |= !misses_votes;
             } else if misses_votes {
                 tally.silence_reports.push((reporter, report));
             } else {
@@ -177,7 +177,7 @@ pub fn find_silent_members(
             tally.silence_reports.len() >= min_reports && !is_contradicted
         };
         let is_proven_voting = tally.non_leaders_receiving_votes
-            + usize::from(tally.is_received_by_leader)
+            + usize::from(tally.does_leader_receive_votes)
             >= min_reports;
 
         // A member that was silent stays so, as unconfirmed, until enough others receive its votes.

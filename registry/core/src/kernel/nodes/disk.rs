@@ -60,7 +60,7 @@ pub(crate) struct DiskForecastContext {
     /// The length of the sliding window.
     pub forecast_window: Duration,
     /// `NODE_DISK` in bytes, if it applies to the node.
-    pub data_limit_bytes: Option<u64>,
+    pub node_data_limit_bytes: Option<u64>,
     /// Whether this node, or another one on its disk, is fetching data in bulk.
     pub has_bulk_fetching_node: bool,
     /// The growth of the other nodes' data on this disk, in bytes per day. Set only for a shared
@@ -143,7 +143,7 @@ impl DiskTrend {
     fn update_forecast(&mut self, resources: &NodeResourceUsage, context: DiskForecastContext) {
         self.time_until_full = self
             .growth
-            .and_then(|growth| time_until_full(resources, context.data_limit_bytes, growth));
+            .and_then(|growth| time_until_full(resources, context.node_data_limit_bytes, growth));
 
         // A second forecast leaves out what other programs write to a shared disk.
         let filled_by_nodes_in = self.growth.and_then(|growth| {
@@ -155,7 +155,7 @@ impl DiskTrend {
             };
             time_until_full(
                 resources,
-                context.data_limit_bytes,
+                context.node_data_limit_bytes,
                 DiskGrowth {
                     disk_bytes_per_day,
                     ..growth
@@ -273,9 +273,9 @@ pub(crate) fn is_fetching(previous: Option<&Heartbeat>, heartbeat: &Heartbeat) -
 
     // A backfill counts only while it makes progress, because it may wait for blocks indefinitely.
     let has_backfilled =
-        previous.is_some_and(|previous| heartbeat.oldest_block < previous.oldest_block);
+        previous.is_some_and(|previous| heartbeat.oldest_held_block < previous.oldest_held_block);
 
-    heartbeat.syncing || is_in_state_sync || has_backfilled
+    heartbeat.is_syncing || is_in_state_sync || has_backfilled
 }
 
 /// Returns the free and the total bytes for a node's data: those of its disk, capped by the

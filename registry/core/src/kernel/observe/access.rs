@@ -17,10 +17,10 @@ use crate::{
 pub(crate) fn last_owner<'a>(state: &'a KernelState, node: &PublicKey) -> Option<&'a OwnerName> {
     let chain = state.membership.chain()?;
 
-    let seat_owner = chain.validators.seat(node).map(|seat| &seat.owner);
+    let seat_owner = chain.validators_in_force.seat(node).map(|seat| &seat.owner);
     let endorser = state
         .endorsements
-        .endorsed
+        .endorsement_by_node_key
         .get(node)
         .and_then(|endorsement| {
             chain
@@ -52,7 +52,7 @@ pub(crate) fn is_expelled(state: &KernelState, node: &PublicKey) -> bool {
 /// No token admits such a node.
 pub(crate) fn is_barred(state: &KernelState, key: &PublicKey) -> bool {
     let is_revoked_and_removed = state.nodes.by_key(key).is_some_and(|node| {
-        node.record.approval == SeatApproval::Revoked
+        node.record.seat_approval == SeatApproval::Revoked
             && node.record.requested_departure == Some(DepartureKind::Delete)
     });
     let is_barred_by_operator = is_revoked_and_removed && !state.membership.has_or_gets_seat(key);

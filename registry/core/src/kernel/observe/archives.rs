@@ -15,7 +15,7 @@ use crate::kernel::{
 /// Returns whether a node has registered as an archive node, or is to be started as one.
 fn is_archive_node(state: &KernelState, label: &NodeId) -> bool {
     let node = state.nodes.all().get(label);
-    let managed = state.fleet.managed().get(label);
+    let managed = state.managed_nodes.managed().get(label);
     node.is_some_and(|node| node.record.is_archive_node)
         || managed.is_some_and(|managed| managed.record.is_archive_node)
 }
@@ -48,7 +48,7 @@ pub(crate) fn needs_archive_replacement(
             state
                 .membership
                 .origin()
-                .is_history_complete(beat.oldest_block)
+                .is_history_complete(beat.oldest_held_block)
         })
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn reserve_seat_for_archive_node(state: &KernelState, observed: &mut 
 
     // A replacement may exceed the limit on living nodes by one.
     let can_add_node = observed.runtime_starts_nodes
-        && observed.living_node_count <= observed.rules.max_live_nodes();
+        && observed.living_non_observer_count <= observed.rules.max_live_nodes();
     let is_archive_candidate = |candidate: &Candidate| is_archive_node(state, &candidate.label);
     if can_add_node || observed.candidates.iter().any(is_archive_candidate) {
         observed.candidates.retain(is_archive_candidate);

@@ -26,11 +26,11 @@ pub(crate) fn disruption_budget(state: &KernelState) -> DisruptionBudget {
     let possible_sets: Vec<&[Member]> = signed_records
         .map(|signed| signed.record.members.as_slice())
         .chain(state.disruption_budget_tracker.waiting_members())
-        .chain([chain.validators.members()])
+        .chain([chain.validators_in_force.members()])
         .collect();
 
-    let rule = chain.validators.rule();
-    let min_available = if state.fleet.is_shut_down() {
+    let rule = chain.validators_in_force.rule();
+    let min_available = if state.managed_nodes.is_shut_down() {
         0
     } else {
         possible_sets
@@ -41,12 +41,12 @@ pub(crate) fn disruption_budget(state: &KernelState) -> DisruptionBudget {
             .unwrap_or_default()
     };
     let mut budget = DisruptionBudget {
-        epoch: chain.validators.epoch(),
-        min_available,
+        epoch: chain.validators_in_force.epoch(),
+        min_available_validators: min_available,
         ..DisruptionBudget::default()
     };
 
-    for label in state.fleet.managed().keys() {
+    for label in state.managed_nodes.managed().keys() {
         let Some(node) = state.nodes.node_run_by(label) else {
             continue;
         };
@@ -58,7 +58,7 @@ pub(crate) fn disruption_budget(state: &KernelState) -> DisruptionBudget {
             .volatile
             .last_heartbeat
             .as_ref()
-            .is_some_and(|(_, beat)| beat.voting);
+            .is_some_and(|(_, beat)| beat.is_voting);
 
         // A validator that keeps its seat but does not vote now is put in neither list, so that
         // Kubernetes keeps treating it as before.

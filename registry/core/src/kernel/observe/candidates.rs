@@ -36,10 +36,10 @@ pub(crate) fn candidates(
     for (label, node) in state.nodes.all() {
         let record = &node.record;
         let health = verdicts.get(label).map(|verdict| verdict.state);
-        let managed = state.fleet.managed_of(record);
-        let is_candidate = !chain.validators.contains(&record.public_key)
+        let managed = state.managed_nodes.managed_of(record);
+        let is_candidate = !chain.validators_in_force.contains(&record.public_key)
             && is_eligible(state, node)
-            && !is_label_taken(state, verdicts, label, chain.validators.members())
+            && !is_label_taken(state, verdicts, label, chain.validators_in_force.members())
             && is_running_or_expected(node, managed, health);
         if !is_candidate {
             continue;
@@ -50,11 +50,11 @@ pub(crate) fn candidates(
             node_number: record.node_number,
             member: Some(record.as_member()),
             zone: state.failure_domain(record),
-            stage: match find_obstacle(state, node, managed, now) {
+            readiness_stage: match find_obstacle(state, node, managed, now) {
                 Some(why) => CandidateStage::NotReady(why),
                 None => stage(node, health),
             },
-            instance: managed
+            instance_label_and_origin: managed
                 .map(|managed| (managed.record.label.clone(), managed.record.created_by)),
             not_needed_since: None,
         });
@@ -62,7 +62,7 @@ pub(crate) fn candidates(
 
     // An instance whose node has not registered yet counts too. Otherwise every plan until the
     // registration would add another node for the same seat.
-    for (label, managed) in state.fleet.managed() {
+    for (label, managed) in state.managed_nodes.managed() {
         if !is_unregistered_candidate(state, label, managed) {
             continue;
         }
@@ -76,8 +76,8 @@ pub(crate) fn candidates(
             node_number: managed.record.node_number,
             member: None,
             zone: managed.zone().cloned(),
-            stage: CandidateStage::NotReady(why),
-            instance: Some((label.clone(), managed.record.created_by)),
+            readiness_stage: CandidateStage::NotReady(why),
+            instance_label_and_origin: Some((label.clone(), managed.record.created_by)),
             not_needed_since: None,
         });
     }
@@ -95,7 +95,7 @@ fn is_eligible(state: &KernelState, node: &Node) -> bool {
 
     // The registry removes a managed node that lost its seat because its votes did not arrive. A
     // node that was started by hand stays a candidate, because nobody would restart it.
-    let is_to_be_removed = state.fleet.managed_of(record).is_some()
+    let is_to_be_removed = state.managed_nodes.managed_of(record).is_some()
         && state
             .validator_conduct
             .was_swapped_out_and_not_restarted(record);
@@ -110,12 +110,15 @@ pub(crate) fn role(state: &KernelState, record: &NodeRecord, now: Now) -> Role {
         return Role::Observer;
     }
     let chain = state.membership.chain();
-    if chain.is_none_or(|chain| chain.validators.contains(&record.public_key)) {
+    if chain.is_none_or(|chain| chain.validators_in_force.contains(&record.public_key)) {
         return Role::Validator;
     }
 
-    let is_in_reserve = state.fleet.surplus().contains_key(&record.label)
-        || state.feature_requests.spares.contains(&record.label)
+    let is_in_reserve = state.managed_nodes.surplus().contains_key(&record.label)
+        || state
+            .planner_requests_from_features
+            .spares
+            .contains(&record.label)
         || (state.is_cordoned(&record.label) && state.may_validate(record))
         || state.is_endorsed(&record.as_member());
     let is_ready =
@@ -224,7 +227,7 @@ fn reports_unfit(node: &Node) -> bool {
     node.volatile
         .last_heartbeat
         .as_ref()
-        .is_some_and(|(_, beat)| beat.unfit_reason.is_some())
+        .is_some_and(|(_, beat)| beat.unfit_to_vote_reason.is_some())
 }
 
 /// Returns whether a node that another tool created is in a crash loop and has no seat. The
@@ -248,10 +251,10 @@ fn was_removed(state: &KernelState, record: &NodeRecord) -> bool {
     let Some(instance) = &record.instance_label else {
         return false;
     };
-    match state.fleet.managed().get(instance) {
+    match state.managed_nodes.managed().get(instance) {
         Some(managed) => managed.record.removal_reason.is_some(),
         None => state
-            .feature_requests
+            .planner_requests_from_features
             .removed_instances_with_data
             .contains(instance),
     }
@@ -270,7 +273,7 @@ pub(crate) fn living_node_count(state: &KernelState, verdicts: &LivenessVerdicts
         })
     };
     let managed_count = state
-        .fleet
+        .managed_nodes
         .managed()
         .values()
         .filter(|managed| !managed.record.is_observer && !runs_unfit_validator(managed))
@@ -278,7 +281,7 @@ pub(crate) fn living_node_count(state: &KernelState, verdicts: &LivenessVerdicts
         .count();
 
     let is_unmanaged_and_eligible = |record: &NodeRecord| {
-        state.fleet.managed_of(record).is_none()
+        state.managed_nodes.managed_of(record).is_none()
             && !was_removed(state, record)
             && record.superseded_by.is_none()
             && !record.is_observer
@@ -319,7 +322,7 @@ pub(crate) fn stage(node: &Node, health: Option<NodeState>) -> CandidateStage {
 
     let why = if health == Some(NodeState::Failed) {
         NodeStateReason::Restarting
-    } else if beat.syncing {
+    } else if beat.is_syncing {
         NodeStateReason::Syncing
     } else {
         NodeStateReason::Behind

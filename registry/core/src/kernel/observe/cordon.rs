@@ -37,7 +37,7 @@ pub(crate) fn excused_spares(state: &KernelState) -> impl Iterator<Item = &Node>
 
 /// Applies the cordon, the planned absence of a zone for maintenance, if one is requested.
 pub(super) fn apply(state: &KernelState, observed: &mut ObservedCluster) {
-    let Some(request) = &state.feature_requests.zone_cordon else {
+    let Some(request) = &state.planner_requests_from_features.zone_cordon else {
         return;
     };
 
@@ -46,7 +46,7 @@ pub(super) fn apply(state: &KernelState, observed: &mut ObservedCluster) {
 
     let cordon = ZoneCordon {
         zone: request.zone.clone(),
-        moves_seats_out: request.evacuates_validators,
+        should_move_seats_out: request.evacuates_validators,
         instances_allowed_down: excused_nodes(state)
             .filter_map(|node| node.record.instance_label.clone())
             .collect(),
@@ -136,23 +136,23 @@ fn withhold_candidates(
         if !is_in_zone(candidate) {
             return true;
         }
-        if candidate.stage == CandidateStage::Ready {
+        if candidate.readiness_stage == CandidateStage::Ready {
             if is_healing {
                 return true;
             }
-            candidate.stage = CandidateStage::NotReady(NodeStateReason::Maintenance);
+            candidate.readiness_stage = CandidateStage::NotReady(NodeStateReason::Maintenance);
         }
 
         // A managed node that is in the zone but not covered by the maintenance was added later,
         // when the runtime had no other zone for it. It must stay a candidate, or the planner would
         // keep adding nodes.
-        candidate.instance.is_some() && !state.is_cordoned(&candidate.label)
+        candidate.instance_label_and_origin.is_some() && !state.is_cordoned(&candidate.label)
     });
 
     // Put ready candidates first, and among equals those outside the zone. The sort is stable, so
     // it otherwise keeps the earlier order of preference.
     observed.candidates.sort_by_key(|candidate| {
-        let is_not_ready = candidate.stage != CandidateStage::Ready;
+        let is_not_ready = candidate.readiness_stage != CandidateStage::Ready;
         (is_not_ready, is_in_zone(candidate))
     });
 }

@@ -37,7 +37,7 @@ pub(super) fn is_quorum_loss_proven(state: &KernelState, now: Now) -> bool {
     // During the grace period the operator may be restarting nodes one by one, so the stopped
     // validators may still return.
     let is_in_grace_period = state
-        .fleet
+        .managed_nodes
         .grace_period_until()
         .is_some_and(|until| now < until);
     if is_in_grace_period {
@@ -47,17 +47,17 @@ pub(super) fn is_quorum_loss_proven(state: &KernelState, now: Now) -> bool {
     // With zones, the runtime uses several container engines. Validators that a shutdown stopped
     // cleanly may be down only because their engine is unreachable, so their exits do not prove
     // that they will stay down.
-    if !state.rules.zones.is_empty() {
+    if !state.rules.available_zones.is_empty() {
         return false;
     }
 
     let stopped_validators = chain
-        .validators
+        .validators_in_force
         .members()
         .iter()
         .filter(|member| has_exited_deliberately(state, member))
         .count();
-    stopped_validators >= chain.validators.blocking_minority()
+    stopped_validators >= chain.validators_in_force.blocking_minority()
 }
 
 /// Returns whether a validator was stopped on purpose, and has not reported since its exit.
@@ -65,7 +65,7 @@ fn has_exited_deliberately(state: &KernelState, member: &Member) -> bool {
     let Some(node) = state.nodes.by_key(&member.public_key) else {
         return false;
     };
-    let Some(managed) = state.fleet.managed_of(&node.record) else {
+    let Some(managed) = state.managed_nodes.managed_of(&node.record) else {
         return false;
     };
 
@@ -108,5 +108,5 @@ pub(super) fn awaits_restarts(state: &KernelState, seats: &[Seat], now: Now) -> 
         .filter(|seat| seat.condition == ValidatorCondition::Live)
         .count();
 
-    restarting_count > 0 && restarting_count + live_count >= chain.validators.quorum()
+    restarting_count > 0 && restarting_count + live_count >= chain.validators_in_force.quorum()
 }

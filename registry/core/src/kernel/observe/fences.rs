@@ -21,7 +21,8 @@ pub(crate) fn chain_reports(state: &KernelState, now: Now) -> Vec<NodeChainRepor
         .values()
         .filter_map(|node| {
             let (received_at, beat) = node.volatile.last_heartbeat.as_ref()?;
-            let is_in_time = now.saturating_sub(*received_at) < state.rules.timings.unhealthy_after;
+            let is_in_time =
+                now.saturating_sub(*received_at) < state.rules.timings.unhealthy_after_silence;
             is_in_time.then_some(NodeChainReport {
                 key: node.record.public_key,
                 height: beat.height,
@@ -47,7 +48,7 @@ pub(crate) fn outdated_store(state: &KernelState, now: Now) -> Option<RegistryFe
 /// To a registry on a copy of the store, all nodes seem to be gone: they run elsewhere, and call
 /// the registry that they know.
 pub(crate) fn missing_contact(state: &KernelState) -> Option<Inhibitor> {
-    let set = &state.membership.chain()?.validators;
+    let set = &state.membership.chain()?.validators_in_force;
     let has_called = |member: &&Member| {
         let node = state.nodes.by_key(&member.public_key);
         node.is_some_and(|node| {
@@ -78,7 +79,8 @@ pub(crate) fn fence(
     recovery: &Recovery,
     now: Now,
 ) -> Option<RegistryFenceReason> {
-    let refused_by_validators = || recovery.fence_if_refused(&state.membership.chain()?.validators);
+    let refused_by_validators =
+        || recovery.fence_if_refused(&state.membership.chain()?.validators_in_force);
     frontier::fence(state, now)
         .or_else(|| outdated_store(state, now))
         .or_else(refused_by_validators)
@@ -94,7 +96,7 @@ pub(crate) fn existing_chain(state: &KernelState) -> Option<RegistryFenceReason>
     let platform = state.rules.platform;
 
     // The runtime holds data of nodes that this store did not create.
-    if let Some(orphans) = state.fleet.orphans()
+    if let Some(orphans) = state.managed_nodes.orphans()
         && !orphans.is_empty()
     {
         let nodes = orphans.to_vec();
@@ -109,7 +111,7 @@ pub(crate) fn existing_chain(state: &KernelState) -> Option<RegistryFenceReason>
 /// Returns whether a genesis may be formed: the runtime has listed its nodes, and nothing points to
 /// an existing chain.
 pub(crate) fn may_form(state: &KernelState) -> bool {
-    let has_runtime_listing = state.fleet.orphans().is_some();
+    let has_runtime_listing = state.managed_nodes.orphans().is_some();
     state.membership.chain().is_none() && has_runtime_listing && existing_chain(state).is_none()
 }
 
@@ -119,7 +121,7 @@ pub(crate) fn may_form(state: &KernelState) -> bool {
 /// or by the draft of a recovery. The record or draft may be newer than the plan with the removal.
 pub(crate) fn may_remove(state: &KernelState, recovery: &Recovery, label: &NodeId) -> bool {
     let has_removal_started = state
-        .fleet
+        .managed_nodes
         .managed()
         .get(label)
         .is_some_and(|managed| managed.record.removal_reason.is_some());
@@ -148,10 +150,10 @@ pub(crate) fn runs_all_validators(state: &KernelState) -> bool {
         };
         // A validator whose instance now has another key ran on this machine too, even if the
         // instance is no longer managed: it may have been removed together with that other key.
-        state.fleet.managed().contains_key(instance) || node.record.superseded_by.is_some()
+        state.managed_nodes.managed().contains_key(instance) || node.record.superseded_by.is_some()
     };
     chain
-        .validators
+        .validators_in_force
         .members()
         .iter()
         .chain(chain.upcoming_members())

@@ -140,7 +140,7 @@ pub(crate) fn genesis_wait(state: &KernelState) -> Option<GenesisWaitReason> {
     }
 
     let unregistered_instances = state
-        .fleet
+        .managed_nodes
         .managed()
         .keys()
         .filter(|label| state.nodes.node_run_by(label).is_none())
@@ -178,7 +178,7 @@ pub(crate) fn unapproved_nodes(
             && record.requested_departure.is_none()
             && !has_equivocated;
         is_otherwise_eligible
-            && record.approval == SeatApproval::Undecided
+            && record.seat_approval == SeatApproval::Undecided
             && !state.may_validate(record)
     };
     state

@@ -26,7 +26,7 @@ use crate::{
 /// Returns why a node that was started by hand must not take a seat now, if there is a reason.
 /// Returns `None` for a node that the registry runs.
 pub(crate) fn find_obstacle(state: &KernelState, node: &Node, now: Now) -> Option<NodeStateReason> {
-    if state.fleet.managed_of(&node.record).is_some() {
+    if state.managed_nodes.managed_of(&node.record).is_some() {
         return None;
     }
 
@@ -46,7 +46,7 @@ pub(crate) fn find_obstacle(state: &KernelState, node: &Node, now: Now) -> Optio
 /// Returns whether a node was started by hand, and keeps restarting.
 pub(crate) fn is_crash_looping(state: &KernelState, node: &Node, now: Now) -> bool {
     node.volatile.restarts.is_crash_loop(now)
-        && state.fleet.managed_of(&node.record).is_none()
+        && state.managed_nodes.managed_of(&node.record).is_none()
         && !mutant!(HandStartedLoopIgnored)
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn is_cut_off(state: &KernelState, node: &Member, now: Now) -> bool {
 
     // A validator without any peer may be cut off itself, so its report says nothing about the node.
     let mut peer_lists = chain
-        .validators
+        .validators_in_force
         .members()
         .iter()
         .filter(is_of_other_owner)

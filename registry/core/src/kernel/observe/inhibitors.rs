@@ -19,7 +19,7 @@ pub(crate) fn inhibitors(
     fence: Option<RegistryFenceReason>,
     now: Now,
 ) -> Vec<Inhibitor> {
-    let fleet = &state.fleet;
+    let fleet = &state.managed_nodes;
     let mut inhibitors = Vec::new();
 
     inhibitors.extend(fence_inhibitor(state, fence, now));
@@ -78,12 +78,15 @@ fn fence_inhibitor(
 
 /// Returns until when a node that is down may still return as a spare, if spares are kept.
 fn spare_may_return_until(state: &KernelState) -> Option<Now> {
-    if state.rules.spare_nodes == 0 {
+    if state.rules.spare_node_count == 0 {
         return None;
     }
 
     // Also wait for the end of the general grace period. That period is extended after a partition
     // or a suspended machine too, when a spare has not yet had time to report.
-    let after_last_stop = state.fleet.last_stop_at().map(|at| at + SPARE_RETURN_GRACE);
-    after_last_stop.max(state.fleet.grace_period_until())
+    let after_last_stop = state
+        .managed_nodes
+        .last_stop_at()
+        .map(|at| at + SPARE_RETURN_GRACE);
+    after_last_stop.max(state.managed_nodes.grace_period_until())
 }

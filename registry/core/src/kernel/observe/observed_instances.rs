@@ -58,7 +58,7 @@ pub(crate) fn observe_instance(
         has_node_data: managed.has_data,
         removal_reason: removal,
         is_crash_looping: managed.backoff.crash_loop_until().is_some(),
-        backoff_until: managed.backoff.next_start_at(),
+        start_backoff_until: managed.backoff.next_start_at(),
     }
 }
 
@@ -98,7 +98,9 @@ fn find_disqualification(state: &KernelState, node: &Node) -> Option<RemovalReas
         .volatile
         .last_heartbeat
         .as_ref()
-        .is_some_and(|(_, beat)| beat.unfit_reason.is_some() || beat.is_data_directory_lost);
+        .is_some_and(|(_, beat)| {
+            beat.unfit_to_vote_reason.is_some() || beat.is_data_directory_lost
+        });
 
     if reports_unfit {
         if has_conflict(state, &record.label) {
@@ -118,7 +120,7 @@ fn find_disqualification(state: &KernelState, node: &Node) -> Option<RemovalReas
     {
         Some(RemovalReason::VotesLost)
     } else if state
-        .feature_requests
+        .planner_requests_from_features
         .stalled_spares
         .contains(&record.label)
     {
@@ -161,7 +163,9 @@ fn is_running_silently(
     // A node that was restarted for an upgrade may be silent while it converts its data, however
     // long that takes. But if the stop for the upgrade is still outstanding, the node has not
     // restarted, and its silence is excused only until `excused_until`.
-    if let Some(excused_until) = state.feature_requests.restart_grace_until(label)
+    if let Some(excused_until) = state
+        .planner_requests_from_features
+        .restart_grace_until(label)
         && (now < excused_until || !managed.record.awaits_stop())
     {
         return false;
@@ -188,7 +192,7 @@ fn has_validator_without_instance(state: &KernelState) -> bool {
     state.nodes.all().values().any(|node| {
         state.membership.has_or_gets_seat(&node.record.public_key)
             && node.volatile.last_heartbeat.is_some()
-            && state.fleet.managed_of(&node.record).is_none()
+            && state.managed_nodes.managed_of(&node.record).is_none()
     })
 }
 
@@ -204,7 +208,7 @@ pub(crate) fn dismissed_nodes(state: &KernelState, verdicts: &LivenessVerdicts) 
             && !state.membership.has_or_gets_seat(&node.record.public_key);
 
         // For a node that was started by hand, only its liveness shows whether it still runs.
-        let is_running = match state.fleet.managed_of(&node.record) {
+        let is_running = match state.managed_nodes.managed_of(&node.record) {
             Some(managed) => managed.is_running() && managed.record.deliberate_stop.is_none(),
             None => verdicts.get(label).is_some_and(|verdict| {
                 !matches!(verdict.state, NodeState::Failed | NodeState::Stopped)
@@ -225,6 +229,6 @@ pub(crate) fn has_conflict(state: &KernelState, label: &NodeId) -> bool {
         .all()
         .get(label)
         .and_then(|node| node.volatile.last_heartbeat.as_ref())
-        .and_then(|(_, beat)| beat.unfit_reason.as_ref())
+        .and_then(|(_, beat)| beat.unfit_to_vote_reason.as_ref())
         .is_some_and(|unfit| unfit.code == UNFIT_CONFLICT)
 }

@@ -20,7 +20,7 @@ use crate::{
 /// endorser may be an owner whom only the pending record adds.
 pub(crate) fn owner_of<'a>(state: &'a KernelState, node: &Member) -> Option<&'a OwnerName> {
     let chain = state.membership.chain()?;
-    if let Some(seat) = chain.validators.seat(&node.public_key) {
+    if let Some(seat) = chain.validators_in_force.seat(&node.public_key) {
         return Some(&seat.owner);
     }
 
@@ -33,8 +33,8 @@ pub(crate) fn owner_of<'a>(state: &'a KernelState, node: &Member) -> Option<&'a 
 /// Returns whether the owner of a validator's seat has revoked the validator.
 pub(crate) fn is_revoked(state: &KernelState, validator: &Member) -> bool {
     let seat_owner = state.membership.chain().and_then(|chain| {
-        let ownership = chain.validators.ownership()?;
-        let seat = chain.validators.seat(&validator.public_key)?;
+        let ownership = chain.validators_in_force.ownership()?;
+        let seat = chain.validators_in_force.seat(&validator.public_key)?;
         ownership.owner(&seat.owner)
     });
     seat_owner.is_some_and(|owner| state.endorsements.is_revoked(owner, &validator.public_key))
@@ -43,7 +43,7 @@ pub(crate) fn is_revoked(state: &KernelState, validator: &Member) -> bool {
 /// Returns the owners as the planner sees them; `None` on a chain without owners.
 pub(crate) fn node_owners(state: &KernelState, candidates: &[Candidate]) -> Option<NodeOwners> {
     let chain = state.membership.chain()?;
-    let ownership = chain.validators.ownership()?;
+    let ownership = chain.validators_in_force.ownership()?;
 
     // Any new epoch record voids an open proposal that has no motion. An owner whose key that
     // proposal removes could force such a record, by letting its validator fail or by revoking a
@@ -59,7 +59,7 @@ pub(crate) fn node_owners(state: &KernelState, candidates: &[Candidate]) -> Opti
     let is_key_staying = |owner: &Owner| proposed_ownership.owner_with_key(&owner.key).is_some();
 
     let owners_of_validators = chain
-        .validators
+        .validators_in_force
         .members()
         .iter()
         .zip(&ownership.seats)
@@ -87,9 +87,10 @@ pub(crate) fn node_owners(state: &KernelState, candidates: &[Candidate]) -> Opti
             .charter
             .as_ref()
             .is_some_and(|charter| charter.generation() < state.authority_generation),
-        has_motions: ownership.governance.is_some(),
-        change_awaits_owner_approval: open_proposal
-            .is_some_and(|signed| deciding_owners(&chain.validators, &signed.record).is_some()),
+        are_motions_enabled: ownership.governance.is_some(),
+        change_awaits_owner_approval: open_proposal.is_some_and(|signed| {
+            deciding_owners(&chain.validators_in_force, &signed.record).is_some()
+        }),
     })
 }
 
@@ -106,7 +107,7 @@ pub(crate) fn owner_statuses(
     let candidates = candidates::candidates(state, verdicts, now);
     let endorsers_of_ready_spares: Vec<&Owner> = candidates
         .iter()
-        .filter(|candidate| candidate.stage == CandidateStage::Ready)
+        .filter(|candidate| candidate.readiness_stage == CandidateStage::Ready)
         .filter_map(|candidate| candidate.member.as_ref())
         .filter_map(|spare| state.endorsements.endorser(ownership, spare))
         .collect();

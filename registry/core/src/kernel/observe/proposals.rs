@@ -33,7 +33,7 @@ pub(crate) fn nodes_at_head(
         let (received_at, beat) = node.volatile.last_heartbeat.as_ref()?;
         let is_at_head = state.rules.is_recent(*received_at, now)
             && node.volatile.caught_up_since.is_some()
-            && beat.unfit_reason.is_none()
+            && beat.unfit_to_vote_reason.is_none()
             && beat.peer_count > 0;
 
         let is_relevant = is_at_head
@@ -62,7 +62,7 @@ pub(crate) fn lagging_nodes(state: &KernelState, now: Now) -> Vec<NodeId> {
             .as_ref()
             .map(|proposal| proposal.record_hash);
         let lacks_proposal = open_proposal_hash.is_some() && reported_hash != open_proposal_hash;
-        beat.epoch < chain.validators.epoch() || lacks_proposal
+        beat.epoch < chain.validators_in_force.epoch() || lacks_proposal
     };
     nodes_at_head(state, now)
         .filter(|(_, beat)| is_lagging(beat))

@@ -14,7 +14,7 @@ pub(crate) fn new_node_refusal(state: &KernelState) -> Option<&Notice> {
     if mutant!(RefusalIgnored) {
         return None;
     }
-    if let Some(fault) = state.fleet.preflight_fault() {
+    if let Some(fault) = state.managed_nodes.preflight_fault() {
         return Some(fault);
     }
 
@@ -22,7 +22,7 @@ pub(crate) fn new_node_refusal(state: &KernelState) -> Option<&Notice> {
         state.nodes.node_run_by(label).is_none() && !state.instance_has_or_gets_seat(label)
     };
     state
-        .fleet
+        .managed_nodes
         .managed()
         .iter()
         .filter(|(label, managed)| !managed.record.is_observer && is_new(label))
@@ -31,11 +31,11 @@ pub(crate) fn new_node_refusal(state: &KernelState) -> Option<&Notice> {
 
 /// Returns the refusal that an operator should see, if there is one.
 pub(crate) fn refusal_to_show(state: &KernelState) -> Option<&Notice> {
-    if let Some(fault) = state.fleet.preflight_fault() {
+    if let Some(fault) = state.managed_nodes.preflight_fault() {
         return Some(fault);
     }
 
-    state.fleet.managed().values().find_map(|managed| {
+    state.managed_nodes.managed().values().find_map(|managed| {
         let fault = managed.start_refusal()?;
 
         // A machine under maintenance is expected to refuse starts.

@@ -144,7 +144,7 @@ impl ProposedValidatorsBuilder<'_> {
             });
         }
 
-        let members = self.chain.validators.members();
+        let members = self.chain.validators_in_force.members();
         let supports_charter = self.check_charter_support().is_ok();
         let ownership = Ownership {
             charter: supports_charter.then(OwnersCharter::default),
@@ -166,7 +166,7 @@ impl ProposedValidatorsBuilder<'_> {
             .as_deref()
             .ok_or(OwnershipCallRefusal::NoOwners)?;
 
-        if let Some(current) = self.chain.validators.ownership() {
+        if let Some(current) = self.chain.validators_in_force.ownership() {
             let fault_model = proposed.fault_model().or(current.fault_model());
             return self.with_shares(current, &proposed.shares(), fault_model);
         }
@@ -174,7 +174,7 @@ impl ProposedValidatorsBuilder<'_> {
         // The chain has no owners, so the voided proposal would have introduced the first ones. It
         // assigns seats by position, and a replacement validator keeps its predecessor's position,
         // so it may still fit the current members.
-        let members = self.chain.validators.members();
+        let members = self.chain.validators_in_force.members();
         proposed
             .check(members)
             .map_err(OwnershipCallRefusal::from)?;
@@ -322,7 +322,7 @@ impl ProposedValidatorsBuilder<'_> {
 
             // A vacant seat is held by a placeholder, which never votes.
             let member = next_seat.member.unwrap_or_else(|| {
-                placeholder(&self.chain.validators.record_hash(), members.len())
+                placeholder(&self.chain.validators_in_force.record_hash(), members.len())
             });
             members.push(member);
             voting_count += usize::from(next_seat.is_voting);
@@ -342,7 +342,7 @@ impl ProposedValidatorsBuilder<'_> {
         self.observed
             .candidates
             .iter()
-            .filter(|candidate| candidate.stage == CandidateStage::Ready)
+            .filter(|candidate| candidate.readiness_stage == CandidateStage::Ready)
             .filter_map(|candidate| candidate.member.as_ref())
             .find(|spare| {
                 let endorser = self.state.endorsements.endorser(ownership, spare);
@@ -361,7 +361,7 @@ impl ProposedValidatorsBuilder<'_> {
             let would_lose_bar = old.is_barred(key, last_owner) && !next.is_barred(key, last_owner);
             is_owner_leaving || would_lose_bar
         };
-        let endorsed_keys = self.state.endorsements.endorsed.keys();
+        let endorsed_keys = self.state.endorsements.endorsement_by_node_key.keys();
         let once_seated_keys = self.chain.ownership_history.last_owner_by_node.keys();
         let keys_to_bar: Vec<PublicKey> = endorsed_keys
             .chain(once_seated_keys)

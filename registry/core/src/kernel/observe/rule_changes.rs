@@ -125,7 +125,7 @@ fn check_releases_support(
                 .get(&record.label)
                 .is_some_and(|verdict| verdict.state == NodeState::Healthy);
             let is_trusted_non_validator =
-                state.is_trusted(record) && !chain.validators.contains(&record.public_key);
+                state.is_trusted(record) && !chain.validators_in_force.contains(&record.public_key);
             if is_trusted_non_validator && is_healthy && is_too_old(&record.supported_versions) {
                 nodes.push(record.label.clone());
             }
@@ -188,7 +188,7 @@ pub(crate) fn outdated_validators(
     is_too_old: impl Fn(&SupportedVersions) -> bool,
 ) -> Vec<NodeId> {
     chain
-        .validators
+        .validators_in_force
         .occupants()
         .filter(|member| {
             let node = state.nodes.by_key(&member.public_key);

@@ -17,7 +17,7 @@
 //! | its peers reach it, although the registry does not | live |
 //! | it was stopped on purpose | failed |
 //! | the runtime refused three starts in a row | failed |
-//! | it crashed, and is being started again | waited for, failed after `unhealthy_after` |
+//! | it crashed, and is being started again | waited for, failed after `unhealthy_after_silence` |
 //! | it has not reported yet | waited for |
 //! | it is silent, or hung | failed |
 
@@ -48,7 +48,7 @@ pub(crate) fn observe_seat(
     now: Now,
 ) -> Seat {
     let node = state.nodes.by_key(&member.public_key);
-    let managed = node.and_then(|node| state.fleet.managed_of(&node.record));
+    let managed = node.and_then(|node| state.managed_nodes.managed_of(&node.record));
     let verdict = node.and_then(|node| verdicts.get(&node.record.label));
 
     // The seat has failed, whatever its node's condition, if it is vacant, its owner has revoked
@@ -57,7 +57,7 @@ pub(crate) fn observe_seat(
     let is_vacant = state
         .membership
         .chain()
-        .is_some_and(|chain| chain.validators.is_vacant(&member.public_key));
+        .is_some_and(|chain| chain.validators_in_force.is_vacant(&member.public_key));
     let condition = if is_vacant {
         undated_failure(NodeStateReason::Vacant, false)
     } else if owners::is_revoked(state, member) {
@@ -81,7 +81,7 @@ pub(crate) fn observe_seat(
     let is_syncing = verdict.is_some_and(|verdict| verdict.state == NodeState::Syncing);
     let reports_voting = node
         .and_then(|node| node.volatile.last_heartbeat.as_ref())
-        .is_some_and(|(_, beat)| beat.voting);
+        .is_some_and(|(_, beat)| beat.is_voting);
 
     Seat {
         node_number: match node {
@@ -113,7 +113,7 @@ fn has_failed_to_register(
     // A managed node with the member's label will be started, and will then register. That does not
     // hold if another key is registered under the label, as can happen in a store from an older
     // backup.
-    let is_expected_to_register = state.fleet.managed().contains_key(&member.node_id)
+    let is_expected_to_register = state.managed_nodes.managed().contains_key(&member.node_id)
         && !state.nodes.all().contains_key(&member.node_id);
     if is_expected_to_register {
         return false;
@@ -132,8 +132,8 @@ fn has_failed_to_register(
     judge(
         &evidence,
         now,
-        timings.unhealthy_after,
-        timings.peer_report_ttl,
+        timings.unhealthy_after_silence,
+        timings.peer_reachability_report_ttl,
     )
     .state
         == NodeState::Failed
@@ -162,7 +162,7 @@ fn condition_of_node(
 
     // An unreachable node is cut off from the registry only. Its peers reach it, so it votes.
     let seems_to_vote = match verdict.state {
-        NodeState::Healthy => heartbeat.is_some_and(|beat| beat.voting),
+        NodeState::Healthy => heartbeat.is_some_and(|beat| beat.is_voting),
         NodeState::Unreachable => true,
         _ => false,
     };
@@ -174,7 +174,9 @@ fn condition_of_node(
         return undated_failure(why, false);
     }
     let reports_in_time = matches!(verdict.state, NodeState::Healthy | NodeState::Syncing);
-    if reports_in_time && let Some(unfit) = heartbeat.and_then(|beat| beat.unfit_reason.as_ref()) {
+    if reports_in_time
+        && let Some(unfit) = heartbeat.and_then(|beat| beat.unfit_to_vote_reason.as_ref())
+    {
         return undated_failure(NodeStateReason::Unfit { why: unfit.clone() }, false);
     }
     if state.validator_conduct.equivocations().contains_key(key) {
@@ -190,7 +192,7 @@ fn condition_of_node(
     // A planned restart excuses the validator for a limited time, even if it crashes meanwhile.
     if let Some(managed) = managed
         && let Some(excused_until) = state
-            .feature_requests
+            .planner_requests_from_features
             .restart_grace_until(&managed.record.label)
         && now < excused_until
         && !is_voting
@@ -230,7 +232,7 @@ fn condition_of_node(
 }
 
 /// Returns the condition of a validator whose instance has exited or cannot run. The validator has
-/// `unhealthy_after` to come back, unless the runtime keeps refusing to start it.
+/// `unhealthy_after_silence` to come back, unless the runtime keeps refusing to start it.
 fn condition_while_down(
     state: &KernelState,
     managed: &ManagedNode,
@@ -238,7 +240,7 @@ fn condition_while_down(
     now: Now,
 ) -> ValidatorCondition {
     let down_since = managed.blocked_since().unwrap_or(managed.ended_at());
-    let give_up_at = down_since + state.rules.timings.unhealthy_after;
+    let give_up_at = down_since + state.rules.timings.unhealthy_after_silence;
 
     if now < give_up_at && !managed.backoff.is_refused_repeatedly() {
         waiting(why, Some(give_up_at))

@@ -37,9 +37,9 @@ use crate::{
 pub(crate) fn desired(state: &KernelState) -> DesiredCluster {
     DesiredCluster {
         validator_count: state.membership.target_validators(),
-        is_shut_down: state.fleet.is_shut_down(),
+        is_shut_down: state.managed_nodes.is_shut_down(),
         nodes: state
-            .fleet
+            .managed_nodes
             .managed()
             .iter()
             .map(|(label, managed)| (label.clone(), desired_state_of(state, managed)))
@@ -79,7 +79,9 @@ pub(crate) fn observe(
 ) -> ObservedCluster {
     let verdicts = state.liveness_verdicts(now);
     let chain = state.membership.chain();
-    let rule = chain.map_or_else(QuorumRule::default, |chain| chain.validators.rule());
+    let rule = chain.map_or_else(QuorumRule::default, |chain| {
+        chain.validators_in_force.rule()
+    });
 
     let seats = current_seats(state, &verdicts, now);
     let mut candidates = candidates::candidates(state, &verdicts, now);
@@ -91,17 +93,17 @@ pub(crate) fn observe(
     );
 
     let mut observed = ObservedCluster {
-        runtime_starts_nodes: state.fleet.runs_nodes(),
+        runtime_starts_nodes: state.managed_nodes.runs_nodes(),
         inhibitors: inhibitors::inhibitors(state, fence, now),
         genesis_formation: chain.is_none().then(|| formation_progress(state)),
         quorum_rule: rule,
         seats,
-        pending_change: chain.and_then(|chain| pending_change_of(chain, now)),
+        pending_epoch_change: chain.and_then(|chain| pending_change_of(chain, now)),
         recovery: state.recovery_in_progress.clone(),
         owners: owners::node_owners(state, &candidates),
         candidates,
         instances: state
-            .fleet
+            .managed_nodes
             .managed()
             .values()
             .map(|managed| observed_instances::observe_instance(state, managed, &verdicts, now))
@@ -113,7 +115,7 @@ pub(crate) fn observe(
             chain.is_some() && candidates::stage(node, health) == CandidateStage::Ready
         }),
         operator_removed_nodes: observed_instances::dismissed_nodes(state, &verdicts),
-        living_node_count: candidates::living_node_count(state, &verdicts),
+        living_non_observer_count: candidates::living_node_count(state, &verdicts),
         archive_nodes: state
             .nodes
             .all()
@@ -122,14 +124,14 @@ pub(crate) fn observe(
             .map(|(label, _)| label.clone())
             .collect(),
         restarting_instance: state
-            .feature_requests
+            .planner_requests_from_features
             .restart_protected_until
             .clone()
             .map(|(instance, _)| instance),
         rules: state.rules.clone(),
 
         // `crate::planning` fills this in, because it depends on the history feature.
-        nodes_serving_history: Vec::new(),
+        removed_nodes_serving_history: Vec::new(),
 
         // The steps below fill these in.
         zone_cordon: None,
@@ -160,7 +162,7 @@ fn current_seats(state: &KernelState, verdicts: &LivenessVerdicts, now: Now) -> 
 
     let reached_by_peers = state.last_reached_by_peers(now);
     chain
-        .validators
+        .validators_in_force
         .members()
         .iter()
         .map(|member| {
@@ -208,7 +210,7 @@ pub(crate) fn recovery_view_from<'a>(
 
     // A shutdown or the registry's own isolation looks like a lost quorum, and must not start a
     // recovery. So report either as a fence, which forbids the registry to act.
-    let fence = if state.fleet.is_shut_down() {
+    let fence = if state.managed_nodes.is_shut_down() {
         Some(RegistryFenceReason::ShuttingDown)
     } else if observed.is_registry_isolated(now) {
         Some(RegistryFenceReason::CutOff)
@@ -228,7 +230,7 @@ pub(crate) fn recovery_view_from<'a>(
     let has_unready_candidate = observed
         .candidates
         .iter()
-        .any(|candidate| candidate.stage != CandidateStage::Ready);
+        .any(|candidate| candidate.readiness_stage != CandidateStage::Ready);
 
     Some(RecoveryClusterView {
         validators_unfit_to_vote: observed
@@ -237,16 +239,16 @@ pub(crate) fn recovery_view_from<'a>(
             .filter(is_unfit)
             .map(|seat| seat.member.node_id.clone())
             .collect(),
-        frontier: frontier::highest(state),
+        chain_frontier: frontier::highest(state),
         epochs: chain.epochs(),
         nodes: nodes_for_recovery(state, observed, now),
-        fault_model: state.rules.survivor_fault_model,
+        survivor_fault_model: state.rules.survivor_fault_model,
         platform: state.rules.platform,
         endorsements: state.endorsements.clone(),
         exits_prove_quorum_loss: exits::is_quorum_loss_proven(state, now),
         awaits_validator_restarts: exits::awaits_restarts(state, &observed.seats, now),
         awaits_heartbeats: awaits_first_heartbeats(state, observed, now),
-        expects_replacements: can_add_nodes(observed) || has_unready_candidate,
+        expects_more_ready_replacements: can_add_nodes(observed) || has_unready_candidate,
         registry_fence_reason: fence,
     })
 }
@@ -262,7 +264,7 @@ fn nodes_for_recovery(
     let mut nodes = BTreeMap::new();
     for (label, node) in state.nodes.all() {
         let heartbeat = node.volatile.last_heartbeat.as_ref().map(|(_, beat)| beat);
-        let is_unfit = heartbeat.is_some_and(|beat| beat.unfit_reason.is_some());
+        let is_unfit = heartbeat.is_some_and(|beat| beat.unfit_to_vote_reason.is_some());
         if is_unfit || node.record.superseded_by.is_some() {
             continue;
         }
@@ -290,9 +292,9 @@ fn nodes_for_recovery(
             has_recent_heartbeat: has_confirmed_data && was_seen_recently,
             is_expected_to_vote: is_alive || state.is_in_planned_restart(&node.record, now),
             is_validator_candidate: candidate.is_some_and(|candidate| candidate.member.is_some()),
-            is_seat_approval_revoked: node.record.approval == SeatApproval::Revoked,
+            is_seat_approval_revoked: node.record.seat_approval == SeatApproval::Revoked,
             is_caught_up: candidate
-                .is_some_and(|candidate| candidate.stage == CandidateStage::Ready),
+                .is_some_and(|candidate| candidate.readiness_stage == CandidateStage::Ready),
             height: heartbeat.map_or(state.membership.origin().height(), |beat| beat.height),
         };
         nodes.insert(node.record.public_key, node_view);
@@ -304,7 +306,7 @@ fn nodes_for_recovery(
 /// report would complete a quorum.
 fn awaits_first_heartbeats(state: &KernelState, observed: &ObservedCluster, now: Now) -> bool {
     let origin_height = state.membership.origin().height();
-    let has_process_just_started = now < observed.rules.timings.unhealthy_after;
+    let has_process_just_started = now < observed.rules.timings.unhealthy_after_silence;
     let has_chain_just_started = state
         .nodes
         .all()
@@ -348,21 +350,21 @@ fn formation_progress(state: &KernelState) -> GenesisFormation {
         managed.should_run() && state.nodes.node_run_by(&managed.record.label).is_none()
     };
     GenesisFormation {
-        missing_nodes: forming::missing_node_count(state),
-        unregistered_instances: state
-            .fleet
+        missing_node_count: forming::missing_node_count(state),
+        unregistered_instance_count: state
+            .managed_nodes
             .managed()
             .values()
             .filter(is_yet_to_register)
             .count(),
-        start_not_before: state.rules.external_genesis_nodes_timeout,
+        start_instances_not_before: state.rules.external_genesis_nodes_timeout,
     }
 }
 
 /// Returns the zones for the first start of an instance, the best first. Returns none if the
 /// runtime knows no zones.
 pub(crate) fn zones_for_first_start(state: &KernelState, label: &NodeId, now: Now) -> Vec<Zone> {
-    if state.rules.zones.is_empty() {
+    if state.rules.available_zones.is_empty() {
         return Vec::new();
     }
     let observed = observe(state, now, None);
@@ -379,7 +381,7 @@ pub(crate) fn zones_for_first_start(state: &KernelState, label: &NodeId, now: No
         .instances
         .iter()
         .filter(may_get_seat)
-        .filter_map(|instance| state.fleet.managed().get(&instance.label))
+        .filter_map(|instance| state.managed_nodes.managed().get(&instance.label))
         .filter(|managed| !managed.record.is_observer)
         .map(|managed| managed.zone().cloned())
         .collect();
@@ -388,7 +390,7 @@ pub(crate) fn zones_for_first_start(state: &KernelState, label: &NodeId, now: No
         &observed,
         state.membership.target_validators(),
         &incoming_zones,
-        &state.rules.zones,
+        &state.rules.available_zones,
     );
     if let Some(cordon) = &observed.zone_cordon {
         zones.retain(|zone| *zone != cordon.zone);

@@ -23,7 +23,7 @@ pub(crate) fn seats_to_move(observed: &ObservedCluster) -> usize {
     let Some(cordon) = &observed.zone_cordon else {
         return 0;
     };
-    if !cordon.moves_seats_out || observed.recovery.is_some() {
+    if !cordon.should_move_seats_out || observed.recovery.is_some() {
         return 0;
     }
 

@@ -59,7 +59,8 @@ impl ObservedCluster {
         let has_outage_of_its_own = |seat: &Seat| {
             // A spare without an instance was started by hand, and is ready only if not cut off.
             let is_connected_spare = |spare: &Candidate| {
-                spare.instance.is_none() && spare.stage == CandidateStage::Ready
+                spare.instance_label_and_origin.is_none()
+                    && spare.readiness_stage == CandidateStage::Ready
             };
             is_cut_off(&seat.member) && spares_for(self, seat).any(is_connected_spare)
         };
@@ -96,10 +97,10 @@ impl ObservedCluster {
         // validator and was decided after `silent_since`, it is this very replacement. While its
         // record is pending, the validator stays failed whatever the newest reports say.
         let is_already_decided = last_swap.is_some_and(|last| {
-            last.replacement.replaced == seat.member.public_key
+            last.replacement.replaced_validator_key == seat.member.public_key
                 && silent_since + SWAP_INTERVAL <= last.next_replacement_allowed_at
         });
-        let is_record_pending = is_already_decided && self.pending_change.is_some();
+        let is_record_pending = is_already_decided && self.pending_epoch_change.is_some();
         if !is_record_pending && !self.can_start_swap(seat) {
             return;
         }
@@ -174,7 +175,7 @@ impl ObservedCluster {
         let has_quorum = self.recently_voting_count() >= self.current_quorum();
         // A pending change that needs the owners' approval may wait for days, so it does not count
         // as under way.
-        let is_change_under_way = self.pending_change.is_some() && !self.awaits_approval();
+        let is_change_under_way = self.pending_epoch_change.is_some() && !self.awaits_approval();
 
         is_loss_confirmed && has_quorum && !is_change_under_way && self.recovery.is_none()
     }
@@ -209,7 +210,7 @@ impl ObservedCluster {
         let successor = self
             .seats
             .iter()
-            .find(|seat| seat.member.public_key == last_swap.replacement.successor)?;
+            .find(|seat| seat.member.public_key == last_swap.replacement.successor_key)?;
         let silent_since = successor.vote_silence.as_ref()?.detected_at;
 
         let has_lasted_long_enough = now >= replacement_time(silent_since);

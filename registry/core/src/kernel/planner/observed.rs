@@ -129,9 +129,9 @@ pub struct Candidate {
     /// Zone of the node, if it is known.
     pub zone: Option<Zone>,
     /// Whether the node can take a seat now.
-    pub stage: CandidateStage,
+    pub readiness_stage: CandidateStage,
     /// Label of the node's instance and who created it, if the registry's runtime runs one.
-    pub instance: Option<(NodeId, InstanceOrigin)>,
+    pub instance_label_and_origin: Option<(NodeId, InstanceOrigin)>,
     /// Since when the node is known not to be needed.
     pub not_needed_since: Option<Now>,
 }
@@ -162,18 +162,18 @@ pub struct ObservedInstance {
     /// Whether the instance is in a crash loop.
     pub is_crash_looping: bool,
     /// The instance must not be started before this time.
-    pub backoff_until: Option<Now>,
+    pub start_backoff_until: Option<Now>,
 }
 
 /// What the genesis still needs before it can be formed.
 #[derive(Clone, Debug)]
 pub struct GenesisFormation {
     /// Nodes that have yet to register.
-    pub missing_nodes: usize,
+    pub missing_node_count: usize,
     /// Instances that run or are to be started, and whose nodes have not registered.
-    pub unregistered_instances: usize,
+    pub unregistered_instance_count: usize,
     /// Nothing is started before this time.
-    pub start_not_before: Now,
+    pub start_instances_not_before: Now,
 }
 
 /// A signed record that no block carries yet.
@@ -204,7 +204,7 @@ pub struct ObservedCluster {
     /// Validators of the epoch in force, in list order; empty before the genesis.
     pub seats: Vec<Seat>,
     /// The newest signed record, if no block carries it yet.
-    pub pending_change: Option<PendingEpochChange>,
+    pub pending_epoch_change: Option<PendingEpochChange>,
     /// The record to sign next because the newest proposal was displaced or has expired.
     pub governance_proposal_follow_up: Option<SeatChange>,
     /// The recovery under way. It chooses the members, and the planner only prepares replacements.
@@ -223,9 +223,9 @@ pub struct ObservedCluster {
     pub operator_removed_nodes: Vec<NodeId>,
     /// Nodes that an operator removed, but that keep running until others have fetched the older
     /// blocks from them.
-    pub nodes_serving_history: Vec<NodeId>,
+    pub removed_nodes_serving_history: Vec<NodeId>,
     /// Number of living nodes that are validators or may become validators. Excludes observers.
-    pub living_node_count: usize,
+    pub living_non_observer_count: usize,
     /// Nodes that keep the state of every block.
     pub archive_nodes: BTreeSet<NodeId>,
     /// The instance that is away for a planned restart.
@@ -266,7 +266,7 @@ impl ObservedCluster {
     /// Returns how many nodes may be added for seats. A replacement may exceed `MAX_NODES` by one.
     pub fn room_for_nodes(&self, is_replacement: bool) -> usize {
         (self.rules.max_live_nodes() + usize::from(is_replacement))
-            .saturating_sub(self.living_node_count)
+            .saturating_sub(self.living_non_observer_count)
     }
 
     /// Returns how many validators are expected to vote.
@@ -332,7 +332,7 @@ pub struct NodeOwners {
     /// Whether the pending record waits for the owners, which may take days.
     pub change_awaits_owner_approval: bool,
     /// Whether the owners approve motions, which outlast changes of the validators.
-    pub has_motions: bool,
+    pub are_motions_enabled: bool,
     /// Whether the owners have appointed this registry, and no record says so yet.
     pub is_appointment_not_yet_on_chain: bool,
 }
@@ -351,7 +351,7 @@ pub struct ZoneCordon {
     /// The zone that may be switched off.
     pub zone: Zone,
     /// Whether its seats are to move to other zones.
-    pub moves_seats_out: bool,
+    pub should_move_seats_out: bool,
     /// Instances that are kept although they are down.
     pub instances_allowed_down: BTreeSet<NodeId>,
     /// Number of spares that will return with the zone.

@@ -52,7 +52,7 @@ pub(super) fn report_waiting_seats(
             continue;
         };
 
-        if let CandidateStage::NotReady(why) = &spare.stage {
+        if let CandidateStage::NotReady(why) = &spare.readiness_stage {
             plan.wait_reasons.push(PlanWaitReason::Candidate {
                 node: spare.label.clone(),
                 why: why.clone(),
@@ -75,7 +75,7 @@ pub(super) fn plan_change(
         has_failed(seat) && spares_for(observed, seat).any(|spare| ready_member(spare).is_some())
     });
     let has_displaced_motion =
-        owners.has_motions && observed.governance_proposal_follow_up.is_some();
+        owners.are_motions_enabled && observed.governance_proposal_follow_up.is_some();
     if has_displaced_motion && !can_heal && !mutant!(SwapsStarveMotion) {
         return;
     }

@@ -45,9 +45,9 @@ pub struct ZoneRank {
 #[derive(Clone, Debug)]
 pub struct ZoneOccupancy<'a> {
     /// The key `None` collects the nodes whose zone is unknown.
-    zones: BTreeMap<Option<&'a Zone>, ZoneNodeCounts>,
+    node_counts_by_zone: BTreeMap<Option<&'a Zone>, ZoneNodeCounts>,
     /// Validators that may fail at the same time.
-    tolerated_failures: usize,
+    tolerated_validator_failures: usize,
 }
 
 impl<'a> ZoneOccupancy<'a> {
@@ -72,14 +72,14 @@ impl<'a> ZoneOccupancy<'a> {
 
         let set_size = seats.len().max(desired_validators);
         Self {
-            zones,
-            tolerated_failures: set_size - rule.quorum(set_size),
+            node_counts_by_zone: zones,
+            tolerated_validator_failures: set_size - rule.quorum(set_size),
         }
     }
 
     /// Returns how many validators in a zone keep their seat.
     pub fn staying_in(&self, zone: Option<&Zone>) -> usize {
-        self.zones
+        self.node_counts_by_zone
             .get(&zone)
             .map_or(0, |tally| tally.staying_validators)
     }
@@ -89,18 +89,22 @@ impl<'a> ZoneOccupancy<'a> {
     pub fn is_improved_by_move(&self, from: &Zone, to: &Zone) -> bool {
         let in_source = self.staying_in(Some(from));
         let in_destination = self.staying_in(Some(to));
-        in_source > self.tolerated_failures && in_source > in_destination + 1
+        in_source > self.tolerated_validator_failures && in_source > in_destination + 1
     }
 
     /// Returns how suitable a zone is for one more validator.
     pub fn rank(&self, zone: Option<&Zone>) -> ZoneRank {
-        let tally = self.zones.get(&zone).copied().unwrap_or_default();
+        let tally = self
+            .node_counts_by_zone
+            .get(&zone)
+            .copied()
+            .unwrap_or_default();
         let expected_validators = tally.staying_validators + tally.incoming_nodes;
         ZoneRank {
             all_nodes_silent: expected_validators == 0
                 && tally.outgoing_validators > 0
                 && tally.silent_validators == tally.outgoing_validators,
-            is_at_validator_limit: expected_validators >= self.tolerated_failures,
+            is_at_validator_limit: expected_validators >= self.tolerated_validator_failures,
             has_successor_for_each_leaver: tally.outgoing_validators <= tally.incoming_nodes,
             expected_validators,
         }
@@ -131,10 +135,10 @@ pub fn sort_candidates(
     // This is a selection sort, because each choice changes the ranks of the zones.
     for index in 0..candidates.len() {
         candidates[index..].select_nth_unstable_by_key(0, |candidate| {
-            let is_not_ready = candidate.stage != CandidateStage::Ready;
+            let is_not_ready = candidate.readiness_stage != CandidateStage::Ready;
             let zone_rank = occupancy.rank(candidate.zone.as_ref());
             let is_removable = candidate
-                .instance
+                .instance_label_and_origin
                 .as_ref()
                 .is_some_and(is_created_by_registry);
             (is_not_ready, zone_rank, is_removable, candidate.node_number)
@@ -145,7 +149,7 @@ pub fn sort_candidates(
             .as_ref()
             .and_then(|zone| candidate_zones.get(zone));
         occupancy
-            .zones
+            .node_counts_by_zone
             .entry(chosen_zone)
             .or_default()
             .incoming_nodes += 1;
@@ -164,7 +168,7 @@ pub fn zones_by_preference(
         ZoneOccupancy::of(&observed.seats, observed.quorum_rule, desired_validators);
     for zone in incoming_zones {
         occupancy
-            .zones
+            .node_counts_by_zone
             .entry(zone.as_ref())
             .or_default()
             .incoming_nodes += 1;

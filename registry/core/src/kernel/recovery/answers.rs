@@ -27,7 +27,7 @@ pub(super) struct RecoveryAnswersOfNode {
     /// The newest registry start that the node has accepted.
     pub(super) accepted_registry_start: Option<RegistryStart>,
     /// Generation of the authority key under which the node accepted that start.
-    pub(super) authority_generation: u64,
+    pub(super) accepted_authority_generation: u64,
     /// The highest ballot that the node has answered. The node rejects lower ones.
     pub(super) promised_ballot: Option<Ballot>,
     /// The highest epoch that the node has sealed.
@@ -97,7 +97,7 @@ pub(super) struct CollectedRecoveryAnswers {
     /// Verified statements that are not durable yet, by author.
     unsaved_seal_statements: BTreeMap<PublicKey, SignedSealStatement>,
     /// The last acknowledgement of each node. Its signature is verified when it is counted.
-    acknowledgements: BTreeMap<PublicKey, DraftAcknowledgement>,
+    draft_acknowledgements: BTreeMap<PublicKey, DraftAcknowledgement>,
     /// The newest verified record that a node reported and the store lacks.
     newly_learned_epoch_record: Option<SignedRecord>,
 }
@@ -136,10 +136,10 @@ impl CollectedRecoveryAnswers {
             .any(|member| member.public_key == key);
 
         if let Some(acknowledgement) = answer.draft_acknowledgement {
-            let has_room = self.acknowledgements.contains_key(&key)
-                || self.acknowledgements.len() < MAX_ANSWERING_NODES;
-            if acknowledgement.member == key && has_room {
-                self.acknowledgements.insert(key, acknowledgement);
+            let has_room = self.draft_acknowledgements.contains_key(&key)
+                || self.draft_acknowledgements.len() < MAX_ANSWERING_NODES;
+            if acknowledgement.member_key == key && has_room {
+                self.draft_acknowledgements.insert(key, acknowledgement);
             } else {
                 faults.push(RecoveryAnswerFault::ForeignAcknowledgement);
             }
@@ -155,7 +155,9 @@ impl CollectedRecoveryAnswers {
         node.accepted_registry_start = answer
             .newest_registry_start
             .or(node.accepted_registry_start);
-        node.authority_generation = node.authority_generation.max(answer.authority_generation);
+        node.accepted_authority_generation = node
+            .accepted_authority_generation
+            .max(answer.authority_generation);
         node.promised_ballot = node.promised_ballot.max(answer.promised_ballot);
         node.sealed_epoch = node.sealed_epoch.max(answer.sealed_epoch);
         node.unverified_record_epoch = node.unverified_record_epoch.max(unverified_epoch);
@@ -221,7 +223,7 @@ impl CollectedRecoveryAnswers {
     pub(super) fn retain(&mut self, keep: impl Fn(&PublicKey) -> bool) {
         self.by_node.retain(|key, _| keep(key));
         self.unsaved_seal_statements.retain(|key, _| keep(key));
-        self.acknowledgements.retain(|key, _| keep(key));
+        self.draft_acknowledgements.retain(|key, _| keep(key));
     }
 
     /// Keeps a reported record if the store lacks it and can verify it. Returns the record's number
@@ -233,7 +235,7 @@ impl CollectedRecoveryAnswers {
         faults: &mut Vec<RecoveryAnswerFault>,
     ) -> Option<Epoch> {
         let number = signed.record.number;
-        if number <= epochs.in_force || is_in_store(epochs, &signed) {
+        if number <= epochs.epoch_in_force || is_in_store(epochs, &signed) {
             return None;
         }
 
@@ -320,7 +322,7 @@ impl CollectedRecoveryAnswers {
 
     /// Returns a node's last acknowledgement, which is not verified yet.
     pub(super) fn acknowledgement(&self, key: &PublicKey) -> Option<&DraftAcknowledgement> {
-        self.acknowledgements.get(key)
+        self.draft_acknowledgements.get(key)
     }
 
     /// Returns whether a node has sealed `epoch`, by its answers or by its stored statement.
@@ -392,7 +394,7 @@ impl CollectedRecoveryAnswers {
             }
             starts.extend(node.accepted_registry_start);
             if let Some(ballot) = node.promised_ballot {
-                starts.insert(ballot.registry_start);
+                starts.insert(ballot.opening_registry_run);
                 ballots.insert(ballot);
             }
         }
@@ -412,9 +414,9 @@ impl CollectedRecoveryAnswers {
             .filter(|(key, _)| is_selected(key))
             .filter_map(|(_, node)| node.staged_draft.as_ref())
             .filter(|staged| is_valid(&staged.draft))
-            .max_by_key(|staged| (staged.draft.base_height, staged.ballot))?;
+            .max_by_key(|staged| (staged.draft.starts_after_height, staged.ballot))?;
 
-        let handover = highest.draft.handover.as_deref()?;
+        let handover = highest.draft.lost_epoch_handover.as_deref()?;
         handover.finalizes_locked_base_block.then_some(handover)
     }
 
@@ -464,7 +466,7 @@ fn check_statement(
     if statement.author != sender {
         return Err(RecoveryAnswerFault::ForeignStatement);
     }
-    if !leaves_room_for_recovery(statement.sealed_epoch, epochs.in_force) {
+    if !leaves_room_for_recovery(statement.sealed_epoch, epochs.epoch_in_force) {
         return Err(RecoveryAnswerFault::SealTooFarAhead);
     }
 

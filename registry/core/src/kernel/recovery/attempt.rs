@@ -36,7 +36,7 @@ impl Recovery {
         let reachable: ReachableKeys = Self::sets_to_seal(cluster, intent)
             .flat_map(ValidatorSet::members)
             .map(|member| member.public_key)
-            .filter(|key| self.reachable_nodes.contains_key(key))
+            .filter(|key| self.reachable_node_stream_and_since.contains_key(key))
             .collect();
         let steady = reachable
             .iter()
@@ -48,9 +48,11 @@ impl Recovery {
 
     /// Returns whether a node has been reachable without a break for the hold-down time.
     pub(super) fn is_steady(&self, key: &PublicKey, now: Now) -> bool {
-        self.reachable_nodes.get(key).is_some_and(|(_, since)| {
-            now.saturating_sub(*since) >= self.timings.min_reachable_time_for_recovery
-        })
+        self.reachable_node_stream_and_since
+            .get(key)
+            .is_some_and(|(_, since)| {
+                now.saturating_sub(*since) >= self.timings.min_reachable_time_for_recovery
+            })
     }
 
     /// Addresses `directive` to each of `keys`, and records it as sent. Skips the nodes that were
@@ -66,13 +68,13 @@ impl Recovery {
         let mut directives = Vec::new();
         for key in keys {
             let was_just_sent =
-                self.last_directives
+                self.last_directive_by_node
                     .get(key)
                     .is_some_and(|(last_kind, sent_at)| {
                         *last_kind == kind && now.saturating_sub(*sent_at) < retry_interval
                     });
             if !was_just_sent {
-                self.last_directives.insert(*key, (kind, now));
+                self.last_directive_by_node.insert(*key, (kind, now));
                 directives.push((*key, directive.clone()));
             }
         }
@@ -106,7 +108,7 @@ impl Recovery {
             return step;
         }
 
-        if !intent.has_ordered_seal {
+        if !intent.has_ordered_validators_to_seal {
             return self.dry_run(cluster, intent, set, now);
         }
         if let Some(step) = self.handle_returning_quorum(cluster, intent, set, now) {
@@ -168,7 +170,10 @@ impl Recovery {
         set: &ValidatorSet,
         now: Now,
     ) -> RecoveryStep {
-        sim_assert!(!intent.has_ordered_seal, "the sealing has not started");
+        sim_assert!(
+            !intent.has_ordered_validators_to_seal,
+            "the sealing has not started"
+        );
 
         let ballots = &self.durable_state.ballot_state;
         if !intent.accepts_block_loss && self.count_live_unsealed(cluster, set) >= set.quorum() {
@@ -181,7 +186,7 @@ impl Recovery {
 
         let start_sealing = |milestone| RecoveryStep::Write {
             change: RecoveryWrite::Ballots(ballots.with_intent(RecoveryIntent {
-                has_ordered_seal: true,
+                has_ordered_validators_to_seal: true,
                 ..intent
             })),
             milestone,
@@ -189,7 +194,7 @@ impl Recovery {
 
         // If a member has sealed for an earlier attempt, the irreversible step has been taken, so
         // the previews can be skipped.
-        if self.has_sealed_member(set, cluster.epochs.in_force) {
+        if self.has_sealed_member(set, cluster.epochs.epoch_in_force) {
             return start_sealing(RecoveryMilestone::SealFound);
         }
 
@@ -261,7 +266,7 @@ impl Recovery {
     /// Returns the nodes that the dry run may rely on: the steady ones among `members`, and all
     /// other reachable nodes, such as learners.
     fn dependable_nodes(&self, members: &ReachableKeys, now: Now) -> ReachableKeys {
-        self.reachable_nodes
+        self.reachable_node_stream_and_since
             .keys()
             .copied()
             .filter(|key| !members.contains(key) || self.is_steady(key, now))
@@ -406,11 +411,11 @@ impl Recovery {
         }
 
         // If no member has sealed, there is no recovery to complete, and the takeover ends here.
-        if !intent.has_ordered_seal {
-            let sealed = self.has_sealed_member(set, cluster.epochs.in_force);
+        if !intent.has_ordered_validators_to_seal {
+            let sealed = self.has_sealed_member(set, cluster.epochs.epoch_in_force);
             let ballots = if sealed {
                 self.durable_state.ballot_state.with_intent(RecoveryIntent {
-                    has_ordered_seal: true,
+                    has_ordered_validators_to_seal: true,
                     ..intent
                 })
             } else {
@@ -437,7 +442,7 @@ impl Recovery {
         intent: &RecoveryIntent,
     ) -> impl Iterator<Item = &'s ValidatorSet> + use<'s> {
         let sets = cluster.epochs.validator_sets;
-        let in_force = cluster.epochs.in_force;
+        let in_force = cluster.epochs.epoch_in_force;
 
         let planned_range =
             if intent.seal_through_epoch > in_force {

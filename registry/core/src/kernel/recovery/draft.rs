@@ -59,7 +59,12 @@ fn required_margin(
     if intent.assumes_honest_survivors || intent.accepts_block_loss {
         return i64::MIN;
     }
-    i64::try_from(cluster.fault_model.tolerated_liars(set.rule(), set.len())).unwrap_or(i64::MAX)
+    i64::try_from(
+        cluster
+            .survivor_fault_model
+            .tolerated_liars(set.rule(), set.len()),
+    )
+    .unwrap_or(i64::MAX)
 }
 
 /// Checks whether a recovery could be completed with these statements, at most one per author.
@@ -105,7 +110,7 @@ pub(super) fn check_feasibility(
             .any(|(author, _)| *author == statement.author);
         let is_on_named_volume = old_set
             .member(&statement.author)
-            .is_some_and(|member| member.volume_id == statement.volume);
+            .is_some_and(|member| member.volume_id == statement.volume_id);
         statement.sealed_epoch >= old_epoch && !is_ignored && is_on_named_volume
     };
     let sealed: BTreeSet<PublicKey> = used_statements
@@ -122,7 +127,7 @@ pub(super) fn check_feasibility(
     let new_set = choose_new_validators(cluster, old_set, &sealed, reachable, needed_survivors)?;
 
     let arithmetic = RecoveryQuorumCounts {
-        epoch: assessment.epoch_of_next_block,
+        replaced_epoch: assessment.epoch_of_next_block,
         old_validators: governing_set.len(),
         old_quorum: governing_set.quorum(),
         survivors,
@@ -152,7 +157,7 @@ pub(super) fn check_base(
     epoch: Epoch,
     (base_height, base_hash): (Height, Hash),
 ) -> Result<(), RecoveryBlocker> {
-    let Some(frontier) = cluster.frontier else {
+    let Some(frontier) = cluster.chain_frontier else {
         return Ok(());
     };
     if intent.accepts_block_loss || mutant!(RecoveredBelowCertificate) {
@@ -228,7 +233,7 @@ fn assess_servable_statements<'s>(
         if let Err(
             RecoveryObstacle::UnknownEpoch(epoch) | RecoveryObstacle::TooFewSurvivors { epoch, .. },
         ) = outcome
-            && epoch > cluster.epochs.in_force
+            && epoch > cluster.epochs.epoch_in_force
             && let Some(index) = used.iter().position(|statement| {
                 let carried_epoch = statement
                     .lock
@@ -436,9 +441,9 @@ pub(super) fn build_record(
         kind,
         predecessor_hash: old_set.record_hash(),
         members: prospect.new_members.clone(),
-        base_height,
+        starts_after_height: base_height,
         expiry_height: None,
-        handover: Some(Box::new(EpochHandover {
+        lost_epoch_handover: Some(Box::new(EpochHandover {
             ballot: intent.ballot,
             seal_statements: used_statements.into_iter().cloned().collect(),
             base_block_hash: base,

@@ -58,7 +58,7 @@ impl Recovery {
 
         let next_ballot = self.durable_state.ballot_state.next_ballot(start);
         let newest_own_ballot = Ballot {
-            attempt: next_ballot.attempt - 1,
+            attempt_number: next_ballot.attempt_number - 1,
             ..next_ballot
         };
         is_newest_store.then_some(newest_own_ballot)
@@ -87,8 +87,8 @@ impl Recovery {
             ballot_state,
             ..
         } = &self.durable_state;
-        starts.contains(&ballot.registry_start)
-            && (ballot.attempt == 0 || ballot_state.knows(ballot))
+        starts.contains(&ballot.opening_registry_run)
+            && (ballot.attempt_number == 0 || ballot_state.knows(ballot))
     }
 
     /// Returns a reason to wait if the lease names a ballot that this store does not know. There is

@@ -51,7 +51,7 @@ pub(super) struct RecoveryDraftAwaitingAcks {
     pub(super) ballot: Ballot,
     pub(super) record: EpochRecord,
     /// Hash of `record`, which the acknowledgements sign.
-    pub(super) hash: Hash,
+    pub(super) record_hash: Hash,
     /// Nodes from which the adopted block can be fetched.
     pub(super) adopted_block_sources: Vec<PublicKey>,
     /// The highest number of valid acknowledgements counted so far.
@@ -74,13 +74,13 @@ pub struct Recovery {
     pub(super) answers: CollectedRecoveryAnswers,
     /// For each reachable node, the number of its control stream, and since when it has been
     /// reachable through that stream.
-    pub(super) reachable_nodes: BTreeMap<PublicKey, (u64, Now)>,
+    pub(super) reachable_node_stream_and_since: BTreeMap<PublicKey, (u64, Now)>,
     /// The last directive to each node, and when it was sent.
-    pub(super) last_directives: BTreeMap<PublicKey, (SentDirective, Now)>,
+    pub(super) last_directive_by_node: BTreeMap<PublicKey, (SentDirective, Now)>,
     /// When the introduction of this start was last repeated to each node.
     registry_start_resent_at: BTreeMap<PublicKey, Now>,
     /// Whether this start took over from another registry.
-    has_taken_over: bool,
+    took_over_from_other_registry: bool,
     pub(super) lease_evidence: LeaseEvidence,
     /// Whether the lease can prove that this store is the newest. A lease that is local to a
     /// machine can do so only while all validators run on that machine.
@@ -107,10 +107,10 @@ impl Recovery {
             durable_state: durable,
             timings,
             answers: CollectedRecoveryAnswers::default(),
-            reachable_nodes: BTreeMap::new(),
-            last_directives: BTreeMap::new(),
+            reachable_node_stream_and_since: BTreeMap::new(),
+            last_directive_by_node: BTreeMap::new(),
             registry_start_resent_at: BTreeMap::new(),
-            has_taken_over: false,
+            took_over_from_other_registry: false,
             lease_evidence: LeaseEvidence::default(),
             can_lease_prove_newest_store: true,
             quorum_lost_since: None,
@@ -198,7 +198,7 @@ impl Recovery {
     /// It ends with the new start, and includes those of the registries that this one replaces.
     pub fn take_over_as(&mut self, starts: Vec<RegistryStart>) {
         self.durable_state.registry_starts = starts;
-        self.has_taken_over = true;
+        self.took_over_from_other_registry = true;
     }
 
     /// Returns the directive that every node receives first. From its list of starts, the node
@@ -206,7 +206,7 @@ impl Recovery {
     pub fn introduction(&self) -> Directive {
         Directive::Meet {
             registry_start_history: self.durable_state.registry_starts.clone(),
-            take_over: self.has_taken_over,
+            take_over: self.took_over_from_other_registry,
         }
     }
 
@@ -218,7 +218,7 @@ impl Recovery {
         };
 
         let mut due_keys = Vec::new();
-        for (key, &(_, reachable_since)) in &self.reachable_nodes {
+        for (key, &(_, reachable_since)) in &self.reachable_node_stream_and_since {
             // A node receives the first introduction when it connects.
             let introduced_at = match self.registry_start_resent_at.get(key) {
                 Some(&repeated_at) => reachable_since.max(repeated_at),
@@ -265,7 +265,7 @@ impl Recovery {
         let ballot_and_phase = |state: &RecoveryBallotState| {
             state
                 .current_attempt
-                .map(|intent| (intent.ballot, intent.has_ordered_seal))
+                .map(|intent| (intent.ballot, intent.has_ordered_validators_to_seal))
         };
         if ballot_and_phase(&self.durable_state.ballot_state) != ballot_and_phase(&ballots) {
             self.draft = None;
@@ -312,7 +312,7 @@ impl Recovery {
         // Send the introductions of this registry to the nodes together with the step's directives,
         // never instead of them. Nodes that keep connecting can make an introduction due at every
         // step, and would otherwise stall the recovery.
-        let mut directives = self.due_reintroductions(cluster.epochs.in_force, now);
+        let mut directives = self.due_reintroductions(cluster.epochs.epoch_in_force, now);
         directives.extend(step_directives);
         Self::send_or_wait(directives)
     }
@@ -328,7 +328,7 @@ impl Recovery {
         let reachable_members = members
             .iter()
             .map(|member| &member.public_key)
-            .filter(|key| self.reachable_nodes.contains_key(key));
+            .filter(|key| self.reachable_node_stream_and_since.contains_key(key));
         self.answers.locked_record(reachable_members)
     }
 
@@ -434,7 +434,7 @@ impl Recovery {
         match self.durable_state.ballot_state.current_attempt {
             // An earlier run of the registry opened this recovery. Each run numbers its attempts
             // with ballots of its own, so continue under a new ballot.
-            Some(intent) if intent.ballot.registry_start != start => {
+            Some(intent) if intent.ballot.opening_registry_run != start => {
                 self.open_ballot(intent, start, RecoveryBallotReason::Resumed)
             }
             Some(intent) if !self.lease_allows(intent.ballot) => self.await_lease(cluster),
@@ -498,25 +498,28 @@ impl Recovery {
     fn track_nodes(&mut self, cluster: &RecoveryClusterView<'_>, now: Now) {
         // A new control stream means that the node was disconnected, so drop its entry. The loop
         // below adds it again as reachable since now.
-        self.reachable_nodes.retain(|key, (known_stream, _)| {
-            let node = cluster.nodes.get(key);
-            node.is_some_and(|node| node.is_reachable() && node.control_stream_id == *known_stream)
-        });
+        self.reachable_node_stream_and_since
+            .retain(|key, (known_stream, _)| {
+                let node = cluster.nodes.get(key);
+                node.is_some_and(|node| {
+                    node.is_reachable() && node.control_stream_id == *known_stream
+                })
+            });
         for (key, node) in &cluster.nodes {
             if node.is_reachable() {
-                self.reachable_nodes
+                self.reachable_node_stream_and_since
                     .entry(*key)
                     .or_insert((node.control_stream_id, now));
             }
         }
         self.registry_start_resent_at
-            .retain(|key, _| self.reachable_nodes.contains_key(key));
+            .retain(|key, _| self.reachable_node_stream_and_since.contains_key(key));
 
         // Keep the answers of current and future validators, even if their nodes are gone.
         let current_and_later_sets: Vec<&ValidatorSet> = cluster
             .epochs
             .validator_sets
-            .range(cluster.epochs.in_force..)
+            .range(cluster.epochs.epoch_in_force..)
             .map(|(_, set)| set)
             .collect();
         self.answers.retain(|key| {
@@ -529,7 +532,7 @@ impl Recovery {
     /// epoch than those it was to seal (stop all voting in) is in force.
     fn clear_obsolete_attempt(&self, cluster: &RecoveryClusterView<'_>) -> Option<RecoveryStep> {
         let ballots = &self.durable_state.ballot_state;
-        let in_force = cluster.epochs.in_force;
+        let in_force = cluster.epochs.epoch_in_force;
 
         // A higher epoch is in force, so the members that sealed for an abandoned attempt can vote
         // again. The note that they need such an epoch can go.
@@ -701,8 +704,8 @@ impl Recovery {
             seal_through_epoch: cluster
                 .epochs
                 .newest_pending_planned_epoch
-                .unwrap_or(cluster.epochs.in_force),
-            has_ordered_seal: false,
+                .unwrap_or(cluster.epochs.epoch_in_force),
+            has_ordered_validators_to_seal: false,
             is_checking_for_unsealed_quorum: false,
             assumes_honest_survivors: false,
             accepts_block_loss: false,
@@ -806,7 +809,7 @@ impl Recovery {
 
         // The stricter of the owners' fault model and the registry's setting applies.
         let needed_by_setting = cluster
-            .fault_model
+            .survivor_fault_model
             .required_survivors(set.rule(), set.len());
         let needed = min_survivors(set).max(needed_by_setting);
         let missing = needed.saturating_sub(survivors.len());
@@ -838,6 +841,8 @@ impl Recovery {
     /// Returns the highest epoch that the open recovery seals; `None` unless it is sealing.
     pub fn epoch_being_sealed(&self) -> Option<Epoch> {
         let intent = self.durable_state.ballot_state.current_attempt?;
-        intent.has_ordered_seal.then_some(intent.seal_through_epoch)
+        intent
+            .has_ordered_validators_to_seal
+            .then_some(intent.seal_through_epoch)
     }
 }

@@ -37,8 +37,8 @@ pub(crate) fn missing_owners(cluster: &RecoveryClusterView<'_>) -> Option<Missin
     let remaining_seats = present.iter().map(|share| share.seat_count).sum();
 
     (remaining_seats < set.quorum()).then(|| MissingOwners {
-        owners: missing.into_iter().map(|share| share.name).collect(),
-        remaining_seats,
-        quorum: set.quorum(),
+        unreachable_owners: missing.into_iter().map(|share| share.name).collect(),
+        seats_of_other_owners: remaining_seats,
+        seats_needed_for_quorum: set.quorum(),
     })
 }

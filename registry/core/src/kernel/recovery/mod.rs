@@ -103,7 +103,7 @@ pub struct KnownEpochs<'a> {
     /// Height and hash of every block that a recovery or forced record in the store made final.
     pub blocks_finalized_by_recovery: &'a BTreeSet<(Height, Hash)>,
     /// The epoch in force.
-    pub in_force: Epoch,
+    pub epoch_in_force: Epoch,
     /// The newest planned record that is signed and not in force.
     pub newest_pending_planned_epoch: Option<Epoch>,
     /// The oldest planned record that a block may still carry.
@@ -121,7 +121,7 @@ impl KnownEpochs<'_> {
             .keys()
             .next_back()
             .copied()
-            .unwrap_or(self.in_force)
+            .unwrap_or(self.epoch_in_force)
     }
 
     /// Returns whether nodes that have staged this draft will acknowledge no other one. That is the
@@ -135,7 +135,7 @@ impl KnownEpochs<'_> {
 
     /// Returns the validators in force.
     pub fn set_in_force(&self) -> Option<&ValidatorSet> {
-        self.validator_sets.get(&self.in_force)
+        self.validator_sets.get(&self.epoch_in_force)
     }
 }
 
@@ -182,11 +182,11 @@ pub struct RecoveryClusterView<'a> {
     /// Validators that answer, but must not vote.
     pub validators_unfit_to_vote: Vec<NodeId>,
     /// The highest position that the chain is known to have reached.
-    pub frontier: Option<Frontier>,
+    pub chain_frontier: Option<Frontier>,
     /// What the owners of the seats have signed about their nodes.
     pub endorsements: Endorsements,
     /// Whether survivors are assumed to report honestly (`RECOVERY_TRUST`).
-    pub fault_model: FaultModel,
+    pub survivor_fault_model: FaultModel,
     /// The kind of deployment, which determines the commands in advice to the operator.
     pub platform: Platform,
     /// Whether the runtime proves that too many validators have exited to leave a quorum. The probe
@@ -200,7 +200,7 @@ pub struct RecoveryClusterView<'a> {
     pub awaits_heartbeats: bool,
     /// Whether more replacements will become ready without an operator's help. This affects only
     /// the status.
-    pub expects_replacements: bool,
+    pub expects_more_ready_replacements: bool,
     /// Why the registry must not act at all, such as a partition, an outdated store or a shutdown.
     pub registry_fence_reason: Option<RegistryFenceReason>,
 }

@@ -44,7 +44,7 @@ impl Recovery {
         new_start_id: StartId,
     ) -> Result<GrantedRecovery, RecoveryRefusal> {
         // The request must ask for exactly one of the two decisions.
-        if request.accept_data_loss == request.take_over {
+        if request.accept_data_loss == request.take_over_from_other_registry {
             return Err(RecoveryRefusal::NotExactlyOneDecision);
         }
 
@@ -69,7 +69,7 @@ impl Recovery {
             return Err(RecoveryRefusal::Fenced(fence.clone()));
         }
 
-        if request.take_over {
+        if request.take_over_from_other_registry {
             return self.grant_takeover(cluster, set, start, new_start_id);
         }
         let mut granted = self.grant_data_loss(cluster, set, start, new_start_id)?;
@@ -81,7 +81,7 @@ impl Recovery {
             .current_attempt
             .is_some_and(|intent| intent.accepts_block_loss);
         if is_forced {
-            let approvals = &request.approvals;
+            let approvals = &request.data_loss_approvals;
             if !epochs
                 .authorities
                 .accepts_loss(&epochs.chain, set, approvals)
@@ -125,7 +125,7 @@ impl Recovery {
                     .accepted_registry_start
                     .is_some_and(is_unknown_start)
             })
-            .map(|answers| answers.authority_generation)
+            .map(|answers| answers.accepted_authority_generation)
             .collect();
         obeyed_generations.sort_unstable();
 
@@ -198,7 +198,7 @@ impl Recovery {
         let is_answering = |member: &&Member| {
             let key = &member.public_key;
             let answers = self.answers.of(key);
-            self.reachable_nodes.contains_key(key)
+            self.reachable_node_stream_and_since.contains_key(key)
                 && answers.is_some_and(|answers| answers.accepted_registry_start.is_some())
         };
         let count_answering =
@@ -267,7 +267,7 @@ impl Recovery {
             let intent = RecoveryIntent {
                 is_takeover: true,
                 accepts_block_loss: true,
-                has_ordered_seal: true,
+                has_ordered_validators_to_seal: true,
                 ..base_intent
             };
             return Ok(self.grant_as_new_start(cluster, intent, new_start_id, loss_accepted));
@@ -291,7 +291,7 @@ impl Recovery {
             ballot: self.durable_state.ballot_state.next_ballot(start),
             assumes_honest_survivors: only_waives_margin,
             accepts_block_loss: forced,
-            has_ordered_seal: forced || base_intent.has_ordered_seal,
+            has_ordered_validators_to_seal: forced || base_intent.has_ordered_validators_to_seal,
             ..base_intent
         };
         let milestone = if only_waives_margin {
@@ -348,8 +348,8 @@ impl Recovery {
             ballot: ballots.next_ballot(start),
             seal_through_epoch: epochs
                 .newest_pending_planned_epoch
-                .unwrap_or(epochs.in_force),
-            has_ordered_seal: false,
+                .unwrap_or(epochs.epoch_in_force),
+            has_ordered_validators_to_seal: false,
             is_checking_for_unsealed_quorum: false,
             assumes_honest_survivors: false,
             accepts_block_loss: false,
@@ -435,9 +435,9 @@ fn valid_data_loss_approvals(
     offline_keys
         .chain(owner_keys)
         .filter_map(|key| {
-            offered
-                .iter()
-                .find(|approval| approval.key == *key && approval.verify(&epochs.chain, &decision))
+            offered.iter().find(|approval| {
+                approval.signer_key == *key && approval.verify(&epochs.chain, &decision)
+            })
         })
         .copied()
         .collect()

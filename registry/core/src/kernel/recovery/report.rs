@@ -23,13 +23,14 @@ pub struct NodeObjection {
     /// Label of the node.
     pub node: NodeId,
     /// The node's reason.
-    pub why: Notice,
+    #[serde(rename = "why")]
+    pub reason: Notice,
 }
 
 fn write_objections(f: &mut fmt::Formatter<'_>, objections: &[NodeObjection]) -> fmt::Result {
     objections
         .iter()
-        .try_for_each(|NodeObjection { node, why }| write!(f, "; {node}: {why}"))
+        .try_for_each(|NodeObjection { node, reason: why }| write!(f, "; {node}: {why}"))
 }
 
 /// The current action of a recovery, or what it waits for.
@@ -205,7 +206,7 @@ impl fmt::Display for RecoverySummary {
             Self::SealsMissing { missing } => write!(f, "waiting for seal responses: {missing} outstanding"),
             Self::Lacking { blocker: lack, seal_refusals: vetoes } => {
                 lack.fmt(f)?;
-                vetoes.iter().try_for_each(|NodeObjection { node, why }| {
+                vetoes.iter().try_for_each(|NodeObjection { node, reason: why }| {
                     write!(f, "; {node} has not sealed yet: {why}")
                 })
             }

@@ -49,7 +49,7 @@ impl KnownEpochs<'_> {
         let Some(old_set) = self.set_of_record(record.predecessor_hash) else {
             return false;
         };
-        if old_set.epoch() < self.in_force {
+        if old_set.epoch() < self.epoch_in_force {
             return false;
         }
 
@@ -109,7 +109,7 @@ impl KnownEpochs<'_> {
         let height = lock.proof_of_lock.height;
         lock.locked_block_record_epoch == Some(number)
             && signed.size() < MAX_RECORD_BYTES
-            && leaves_room_for_recovery(number, self.in_force)
+            && leaves_room_for_recovery(number, self.epoch_in_force)
             && check_planned(&self.chain, self.authorities, set, height, signed).is_ok()
     }
 

@@ -40,12 +40,12 @@ impl Recovery {
         now: Now,
     ) -> RecoveryStep {
         sim_assert!(
-            intent.has_ordered_seal
+            intent.has_ordered_validators_to_seal
                 && self.durable_state.ballot_state.current_attempt == Some(intent),
             "the intent to seal is stored"
         );
         sim_assert!(
-            self.current_start() == Some(intent.ballot.registry_start)
+            self.current_start() == Some(intent.ballot.opening_registry_run)
                 && self.lease_allows(intent.ballot),
             "the ballot belongs to this start, and the lease allows it"
         );
@@ -77,7 +77,7 @@ impl Recovery {
         let statements = &self.durable_state.seal_statements;
         let has_stored_seal = statements
             .values()
-            .any(|signed| signed.statement.sealed_epoch >= cluster.epochs.in_force);
+            .any(|signed| signed.statement.sealed_epoch >= cluster.epochs.epoch_in_force);
         let members_to_seal = if has_stored_seal || intent.accepts_block_loss {
             &reachable
         } else {
@@ -148,7 +148,7 @@ impl Recovery {
         let epochs = &cluster.epochs;
         let start_staging = |record: EpochRecord, block_holders| RecoveryDraftAwaitingAcks {
             ballot: intent.ballot,
-            hash: record.hash(&epochs.chain),
+            record_hash: record.hash(&epochs.chain),
             record,
             adopted_block_sources: block_holders,
             acknowledgement_count: 0,
@@ -156,7 +156,7 @@ impl Recovery {
         };
         let is_valid = |draft: &EpochRecord| {
             check_draft(&epochs.chain, draft, epochs.validator_sets)
-                .is_ok_and(|assessment| assessment.predecessor_epoch() >= epochs.in_force)
+                .is_ok_and(|assessment| assessment.predecessor_epoch() >= epochs.epoch_in_force)
         };
 
         // Reuse a draft that nodes have already staged (stored) in two cases. After a takeover from
@@ -175,7 +175,9 @@ impl Recovery {
         // have made final. The nodes that staged that draft may be bound to the block, and can
         // serve it even if the validators that were locked on it are lost.
         let staged_handover = self.answers.handover_of_staged_block(
-            |key| intent.accepts_block_loss && self.reachable_nodes.contains_key(key),
+            |key| {
+                intent.accepts_block_loss && self.reachable_node_stream_and_since.contains_key(key)
+            },
             is_valid,
         );
         let mut signed_statements = self.durable_state.seal_statements.clone();
@@ -187,10 +189,14 @@ impl Recovery {
             .values()
             .map(|signed| &signed.statement)
             .filter(|statement| {
-                statement.sealed_epoch >= epochs.in_force && statement.ballot <= intent.ballot
+                statement.sealed_epoch >= epochs.epoch_in_force && statement.ballot <= intent.ballot
             })
             .collect();
-        let reachable_nodes: ReachableKeys = self.reachable_nodes.keys().copied().collect();
+        let reachable_nodes: ReachableKeys = self
+            .reachable_node_stream_and_since
+            .keys()
+            .copied()
+            .collect();
         let staged_block = staged_handover.map(|handover| handover.base_block_hash);
         let prospect =
             draft::check_feasibility(cluster, intent, &statements, &reachable_nodes, staged_block)?;
@@ -221,7 +227,7 @@ impl Recovery {
 
         for member in Self::sets_to_seal(cluster, intent).flat_map(ValidatorSet::members) {
             let key = &member.public_key;
-            let mut unknown_epoch = self.answers.unverified_epoch(key, epochs.in_force);
+            let mut unknown_epoch = self.answers.unverified_epoch(key, epochs.epoch_in_force);
             if unknown_epoch.is_none() && heeds_unsigned_reports {
                 unknown_epoch = self.unauthenticated_epoch(epochs, key);
             }
@@ -252,7 +258,7 @@ impl Recovery {
         };
 
         let highest = unknown_draft.max(answers.unknown_signer_record_epoch)?;
-        (highest > epochs.in_force).then_some(highest)
+        (highest > epochs.epoch_in_force).then_some(highest)
     }
 
     /// Directs the new and old validators to stage the current draft of the recovery's record, that
@@ -303,7 +309,7 @@ impl Recovery {
             .iter()
             .filter_map(|key| self.answers.acknowledgement(key))
             .filter(|ack| ack.ballot == draft.ballot)
-            .filter(|ack| ack.verify(&cluster.epochs.chain, &draft.hash))
+            .filter(|ack| ack.verify(&cluster.epochs.chain, &draft.record_hash))
             .cloned()
             .collect();
         if acknowledgements.len() > draft.acknowledgement_count {
@@ -320,7 +326,8 @@ impl Recovery {
             if draft.record.charter().is_none() {
                 let new_members = &draft.record.members;
                 let is_new = |key| new_members.iter().any(|member| member.public_key == key);
-                acknowledgements.retain(|ack| old_set.contains(&ack.member) || is_new(ack.member));
+                acknowledgements
+                    .retain(|ack| old_set.contains(&ack.member_key) || is_new(ack.member_key));
             }
             return RecoveryStep::Write {
                 change: RecoveryWrite::SignRecord {
@@ -335,7 +342,8 @@ impl Recovery {
         let nodes_to_ask: Vec<PublicKey> = participants
             .into_iter()
             .filter(|key| {
-                self.reachable_nodes.contains_key(key) && !has_acknowledged(&acknowledgements, key)
+                self.reachable_node_stream_and_since.contains_key(key)
+                    && !has_acknowledged(&acknowledgements, key)
             })
             .collect();
         let refusals = self.refusals(cluster, &nodes_to_ask);
@@ -373,7 +381,7 @@ impl Recovery {
         let refusal_of = |key| {
             let why = self.answers.of(key)?.last_directive_refusal.clone()?;
             let node = cluster.nodes.get(key)?.label().clone();
-            Some(NodeObjection { node, why })
+            Some(NodeObjection { node, reason: why })
         };
         keys.iter().filter_map(refusal_of).collect()
     }
@@ -421,8 +429,8 @@ fn reason_to_replace_draft(
 
     // Check again that the draft's base, the block from which the chain continues, loses no final
     // block. A higher certificate may have arrived since the draft was made.
-    if let Some(handover) = &record.handover {
-        let base = (record.base_height, handover.base_block_hash);
+    if let Some(handover) = &record.lost_epoch_handover {
+        let base = (record.starts_after_height, handover.base_block_hash);
         if draft::check_base(cluster, intent, old_set.epoch(), base).is_err() {
             return Some(RecoveryBallotReason::StagingStuck);
         }
@@ -469,5 +477,5 @@ fn staging_progress(
 }
 
 fn has_acknowledged(acknowledgements: &[DraftAcknowledgement], key: &PublicKey) -> bool {
-    acknowledgements.iter().any(|ack| ack.member == *key)
+    acknowledgements.iter().any(|ack| ack.member_key == *key)
 }

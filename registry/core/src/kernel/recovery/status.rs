@@ -134,7 +134,7 @@ impl Recovery {
             return false;
         };
 
-        let certified = cluster.frontier.map(|frontier| frontier.height);
+        let certified = cluster.chain_frontier.map(|frontier| frontier.height);
         let highest_reachable_head = set
             .members()
             .iter()
@@ -216,7 +216,7 @@ impl Recovery {
         if lacks_replacements && let Some(missing) = missing_owners(cluster) {
             self.set_status(cluster, RecoveryPhase::Waiting, &summary);
             self.advise(RecoveryAdvice::OwnersMissing(missing));
-        } else if lacks_replacements && !cluster.expects_replacements {
+        } else if lacks_replacements && !cluster.expects_more_ready_replacements {
             self.set_status(cluster, RecoveryPhase::Waiting, &summary);
             self.advise(RecoveryAdvice::AddNodes);
         } else {
@@ -232,7 +232,7 @@ impl Recovery {
                 return None;
             }
             Some(NodeObjection {
-                why: preview.seal_refusal_reason.clone()?,
+                reason: preview.seal_refusal_reason.clone()?,
                 node: member.node_id.clone(),
             })
         });

@@ -145,7 +145,7 @@ impl World {
     /// The same, its nodes spread over zones by their numbers.
     pub(crate) fn in_zones(n: u64, max: usize, zones: &[Zone]) -> Self {
         let mut world = Self::new(n, max, false);
-        world.rules.zones = zones.iter().cloned().collect();
+        world.rules.available_zones = zones.iter().cloned().collect();
         for (node, zone) in world.nodes.values_mut().zip(zones.iter().cycle()) {
             node.zone = Some(zone.clone());
         }
@@ -171,7 +171,7 @@ impl World {
             &observed.observed_cluster,
             self.target,
             &coming,
-            &self.rules.zones,
+            &self.rules.available_zones,
         );
         order
             .into_iter()
@@ -226,7 +226,7 @@ impl World {
                 at,
             ),
             Life::Silent { at }
-                if self.now.saturating_sub(at) >= self.rules.timings.unhealthy_after =>
+                if self.now.saturating_sub(at) >= self.rules.timings.unhealthy_after_silence =>
             {
                 failed(NodeStateReason::HeartbeatOverdue, Now::ZERO)
             }
@@ -288,12 +288,12 @@ impl World {
                 label: NodeId::numbered(*number),
                 node_number: *number,
                 member: Some(member(*number)),
-                stage: if self.votes(*number) {
+                readiness_stage: if self.votes(*number) {
                     CandidateStage::Ready
                 } else {
                     CandidateStage::NotReady(NodeStateReason::Syncing)
                 },
-                instance: Some((NodeId::numbered(*number), node.origin)),
+                instance_label_and_origin: Some((NodeId::numbered(*number), node.origin)),
                 not_needed_since: node.surplus,
             })
             .collect();
@@ -313,7 +313,7 @@ impl World {
                 .then_some(RemovalReason::Silent)
                 .filter(|_| node.origin == InstanceOrigin::Registry),
             is_crash_looping: node.crashes >= 3,
-            backoff_until: None,
+            start_backoff_until: None,
         });
         let kernel = ObservedCluster {
             owners: None,
@@ -326,7 +326,7 @@ impl World {
             genesis_formation: None,
             quorum_rule: rule,
             seats,
-            pending_change: self.pending.as_ref().map(|_| PendingEpochChange {
+            pending_epoch_change: self.pending.as_ref().map(|_| PendingEpochChange {
                 epoch: Epoch(1),
                 members: Vec::new(),
                 may_be_superseded_at: Now::MAX,
@@ -339,8 +339,8 @@ impl World {
             candidates,
             instances: places.collect(),
             operator_removed_nodes: Vec::new(),
-            nodes_serving_history: Vec::new(),
-            living_node_count: self
+            removed_nodes_serving_history: Vec::new(),
+            living_non_observer_count: self
                 .nodes
                 .values()
                 .filter(|node| !matches!(node.life, Life::Stopped { .. }))
@@ -349,10 +349,10 @@ impl World {
         };
         PlanInput {
             observed_cluster: kernel,
-            retained_data: Vec::new(),
+            removed_nodes_with_data: Vec::new(),
             observers: ObserverFleet::default(),
             spare_limits: SpareLimits::default(),
-            rollout: None,
+            upgrade_rollout: None,
         }
     }
 
@@ -395,7 +395,7 @@ impl World {
         );
         if spawns > 0 {
             let spares = if failed == 0 {
-                self.rules.spare_nodes
+                self.rules.spare_node_count
             } else {
                 0
             };
@@ -406,8 +406,8 @@ impl World {
                 observed.observed_cluster.candidates
             );
             prop_assert!(
-                observed.observed_cluster.living_node_count + spawns
-                    <= self.rules.max_validators + self.rules.spare_nodes + 1,
+                observed.observed_cluster.living_non_observer_count + spawns
+                    <= self.rules.max_validators + self.rules.spare_node_count + 1,
                 "above MAX_NODES"
             );
         }

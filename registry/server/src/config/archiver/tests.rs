@@ -22,7 +22,9 @@ fn a_backup_needs_a_password_and_a_directory_of_its_own() {
     };
     for url in ["data-backup", "data/../backup"] {
         let config = read(url).unwrap();
-        assert!(config.archiver.is_some() && config.cluster_rules.backups.is_continuous);
+        assert!(
+            config.backup_archiver_command.is_some() && config.cluster_rules.backups.is_continuous
+        );
     }
     for (outcome, name) in [
         (read("data"), "DATA_DIR"),
@@ -54,7 +56,10 @@ fn under_docker_compose_a_backup_directory_resolves_to_its_mount_point() {
 fn the_backup_age_and_lag_limits_follow_the_backup_interval_and_the_timer_settings() {
     let limits = |flags: &[&str]| {
         let rules = ServeArgs::from_flags(flags).unwrap().cluster_rules.backups;
-        (rules.max_age.as_secs() / 3_600, rules.max_lag.as_secs())
+        (
+            rules.max_age.as_secs() / 3_600,
+            rules.max_continuous_backup_lag.as_secs(),
+        )
     };
     assert_eq!(limits(&["--backup-every=1h"]), (36, 30));
     assert_eq!(limits(&["--backup-every=100h"]), (150, 30));

@@ -185,7 +185,7 @@ impl<'a> Operations<'a> {
         let membership: MembershipResponse = response.error_for_status()?.json().await?;
         let records = membership.records.iter();
         Ok(records
-            .filter(|signed| signed.record.handover.is_some())
+            .filter(|signed| signed.record.lost_epoch_handover.is_some())
             .count())
     }
 

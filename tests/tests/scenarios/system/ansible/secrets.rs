@@ -146,7 +146,7 @@ pub(super) async fn joins_no_peer(site: &Site<'_>, new_block: u64) -> anyhow::Re
         .map(|node| {
             format!(
                 "/ip4/{}/tcp/{}/p2p/{}",
-                node.address, node.port, node.peer_id
+                node.p2p_host, node.p2p_port, node.peer_id
             )
         })
         .collect();

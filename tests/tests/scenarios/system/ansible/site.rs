@@ -280,7 +280,7 @@ impl<'a> Site<'a> {
     /// Returns the URL of the active registry replica.
     pub(super) async fn registry(&self) -> anyhow::Result<String> {
         let mut replicas = self.status().await?.registry_replicas.into_iter();
-        let active = replicas.find(|replica| replica.active);
+        let active = replicas.find(|replica| replica.is_active);
         let url = active.context("no active replica")?.url;
         Ok(url.trim_end_matches('/').to_owned())
     }

@@ -92,7 +92,7 @@ async fn with_most_seats(site: &Site<'_>) -> anyhow::Result<u8> {
         .await?
         .nodes
         .values()
-        .filter(|node| node.voting)
+        .filter(|node| node.is_voting)
     {
         let zone = node.zone.as_ref().context("no zone")?;
         *seats.entry(zone.as_str().to_owned()).or_default() += 1;

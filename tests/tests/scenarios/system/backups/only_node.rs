@@ -47,7 +47,7 @@ async fn is_repaired(damage: impl FnOnce(&Path, u64) -> anyhow::Result<()>) -> a
         let mut healthy = nodes.values().filter(|node| node.is_healthy);
         let only = healthy.next().context("no node")?;
         ensure!(
-            only.oldest_block.0 <= 1 && healthy.next().is_none(),
+            only.oldest_held_block.0 <= 1 && healthy.next().is_none(),
             "{nodes:?}"
         );
         Ok(())

@@ -145,7 +145,10 @@ impl Shell {
                     .last_verified_block
                     .as_ref()
                     .is_some_and(|block| block.height.0 >= height);
-                ensure!(is_verified && archive.failure.is_none(), "{archive:?}");
+                ensure!(
+                    is_verified && archive.current_error.is_none(),
+                    "{archive:?}"
+                );
                 Ok(())
             },
         )

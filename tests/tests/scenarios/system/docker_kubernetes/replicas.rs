@@ -107,9 +107,13 @@ async fn roll_the_gateways(cluster: &KubernetesCluster) -> anyhow::Result<()> {
 
 /// Checks that the one upgrade has ended, and that every node which runs has the new image.
 async fn is_upgraded(cluster: &KubernetesCluster) -> anyhow::Result<()> {
-    let upgrade = cluster.status().await?.upgrade.context("no upgrade")?;
+    let upgrade = cluster
+        .status()
+        .await?
+        .latest_upgrade
+        .context("no upgrade")?;
     ensure!(
-        upgrade.phase == UpgradePhase::Completed && upgrade.release == NEXT_RELEASE,
+        upgrade.phase == UpgradePhase::Completed && upgrade.target_program_or_image == NEXT_RELEASE,
         "{upgrade:?}"
     );
     let images = [
@@ -147,7 +151,7 @@ async fn change_the_image(cluster: &KubernetesCluster) -> anyhow::Result<()> {
 async fn lose_the_active_replica(cluster: &KubernetesCluster) -> anyhow::Result<()> {
     hosts_are_zones(cluster).await?;
     let replicas = cluster.status().await?.registry_replicas;
-    let active = replicas.iter().find(|replica| replica.active);
+    let active = replicas.iter().find(|replica| replica.is_active);
     let url = &active.context("no replica is active")?.url;
     let mut pods = cluster.pods().await?.into_iter();
     let pod = pods.find(|pod| url.contains(&format!("//{}.", pod.name)));

@@ -174,7 +174,7 @@ impl Consortium {
         wait::until("the new gas limit", START, async || {
             let status: StatusResponse = self.cluster.get("/status").await?;
             let params = status.params.context("no parameters")?;
-            ensure!(params.in_force.gas_limit == gas, "{params:?}");
+            ensure!(params.params_in_force.gas_limit == gas, "{params:?}");
             Ok(())
         })
         .await

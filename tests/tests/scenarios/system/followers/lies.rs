@@ -165,7 +165,7 @@ async fn a_follower_whose_only_upstream_lies_stays_unready_and_serves_no_false_b
     let followers: Vec<&Follower> = all.iter().map(|one| &one.follower).collect();
     stay_unready(&followers, &chain.node, WATCHED_BLOCKS).await?;
 
-    let base = chain.recovery.record.base_height.0;
+    let base = chain.recovery.record.starts_after_height.0;
     for one in &all {
         let (follower, label) = (&one.follower, one.follower.label());
         let why = follower.unready().await?.context("it is ready")?;

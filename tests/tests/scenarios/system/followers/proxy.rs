@@ -300,7 +300,7 @@ impl Liar {
                 let mut forged = SignedRecord::clone(&self.record);
                 forged.record.kind = RecordKind::Forced;
                 forged.record.number = Epoch(epoch.0 + 1);
-                forged.record.base_height = Height(head.0 - 1);
+                forged.record.starts_after_height = Height(head.0 - 1);
                 announcement.timeline_records = vec![forged];
             }
             _ => return,
@@ -321,13 +321,14 @@ impl Liar {
         let honest = served.clone();
         match self.lie {
             Lie::Header | Lie::Transactions => {
-                let block = Block::decode(&served.block, ChainId(DEV_CHAIN_ID), &|_| None).ok()?;
+                let block =
+                    Block::decode(&served.encoded_block, ChainId(DEV_CHAIN_ID), &|_| None).ok()?;
                 let (mut header, mut transactions) = (block.header, block.transactions);
                 match self.lie {
                     Lie::Header => header.state_root.0[0] ^= 1,
                     _ => transactions.clear(),
                 }
-                served.block = Block::new(header, transactions, block.requests).encode();
+                served.encoded_block = Block::new(header, transactions, block.requests).encode();
             }
             Lie::Certificate => {
                 if let FinalityProof::Certificate(certificate) = &mut served.proof {

@@ -50,7 +50,7 @@ async fn replace(cluster: &mut Cluster, chain: &FilledChain, gone: &str) -> anyh
     wait::until(&what, limit(REPLACED), async || {
         let labels = this.validators().await?;
         let status: StatusResponse = this.get("/status").await?;
-        let voting = status.nodes.values().filter(|node| node.voting).count();
+        let voting = status.nodes.values().filter(|node| node.is_voting).count();
         ensure!(
             labels.len() == 4 && !labels.iter().any(|label| label == gone) && voting == 4,
             "{labels:?}, of which {voting} vote; about {:?}",

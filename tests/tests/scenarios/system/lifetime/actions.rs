@@ -253,10 +253,10 @@ pub(super) async fn replace_all(site: &mut Site) -> anyhow::Result<()> {
 async fn refused(site: &Site, words: &str) -> anyhow::Result<()> {
     let desired = |status: StatusResponse| {
         (
-            status.target_nodes,
+            status.target_validators,
             status.epoch,
             status.params,
-            status.upgrade,
+            status.latest_upgrade,
             status.planned_work,
         )
     };
@@ -304,7 +304,7 @@ async fn set_gas_limit(site: &Site, limit: u64) -> anyhow::Result<()> {
         status
             .params
             .as_ref()
-            .is_some_and(|params| params.in_force.gas_limit == limit)
+            .is_some_and(|params| params.params_in_force.gas_limit == limit)
     };
     site.until("the new gas limit", is_in_force).await.map(drop)
 }
@@ -318,7 +318,7 @@ async fn upgrade(site: &mut Site, number: u64) -> anyhow::Result<()> {
         site.operate(&format!("upgrade start $PWD/release{number}/axolotl"))
             .await?;
         let is_done = |status: &StatusResponse| {
-            status.upgrade.as_ref().is_some_and(|upgrade| {
+            status.latest_upgrade.as_ref().is_some_and(|upgrade| {
                 !upgrade.phase.is_active() && upgrade.upgraded_count == upgrade.managed_node_count
             })
         };
@@ -335,7 +335,7 @@ async fn upgrade(site: &mut Site, number: u64) -> anyhow::Result<()> {
 
 /// Takes a backup on the machine of a registry, whether that is the active one or not.
 pub(super) async fn back_up(site: &Site, registry: usize) -> anyhow::Result<()> {
-    let before = site.status().await?.backup;
+    let before = site.status().await?.newest_verified_backup;
     let directory = registry_dir(&site.units[registry].name);
     site.shell
         .run(&format!(
@@ -346,7 +346,7 @@ pub(super) async fn back_up(site: &Site, registry: usize) -> anyhow::Result<()> 
         .run("axolotl backup verify $(ls -d backups/* | tail -1) --password-file token")
         .await?;
     ensure!(
-        site.status().await?.backup != before,
+        site.status().await?.newest_verified_backup != before,
         "the status does not show the backup"
     );
     Ok(())

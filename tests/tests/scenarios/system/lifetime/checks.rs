@@ -52,7 +52,7 @@ pub(super) async fn settled(site: &Site) -> anyhow::Result<StatusResponse> {
 
 fn check_whole(site: &Site, status: &StatusResponse) -> anyhow::Result<()> {
     for node in status.nodes.values() {
-        let is_sound = node.is_healthy && node.voting == (node.role == Role::Validator);
+        let is_sound = node.is_healthy && node.is_voting == (node.role == Role::Validator);
         ensure!(
             is_sound,
             "{} is {:?}: {:?}",
@@ -68,7 +68,7 @@ fn check_whole(site: &Site, status: &StatusResponse) -> anyhow::Result<()> {
         status.recovery
     );
     ensure!(
-        validators(status).len() == status.target_nodes,
+        validators(status).len() == status.target_validators,
         "the number of validators is not the target"
     );
     ensure!(
@@ -79,7 +79,7 @@ fn check_whole(site: &Site, status: &StatusResponse) -> anyhow::Result<()> {
     // A replacement that was not needed is removed after a grace period, and is in no plan until then.
     ensure!(
         !site.deployment.managed
-            || status.nodes.len() == status.target_nodes + status.spares.ready_count,
+            || status.nodes.len() == status.target_validators + status.spares.ready_count,
         "surplus nodes among {:?}",
         status.nodes.keys()
     );

@@ -174,8 +174,8 @@ pub(super) async fn interleave(site: &mut Site, dice: &mut Dice) -> anyhow::Resu
             .await?;
         ensure!(
             after.owners.len() == VALIDATORS
-                && after.params.map(|params| params.in_force)
-                    == before.params.map(|params| params.in_force)
+                && after.params.map(|params| params.params_in_force)
+                    == before.params.map(|params| params.params_in_force)
         );
         return Ok(());
     }

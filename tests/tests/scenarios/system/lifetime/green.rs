@@ -51,11 +51,14 @@ pub(super) async fn is_true(site: &Site) -> anyhow::Result<()> {
             .get::<NodeSelfStatus>("axolotl_status", json!([]))
             .await;
         voting.extend(
-            own.is_ok_and(|own| own.voting && own.epoch >= status.epoch)
+            own.is_ok_and(|own| own.is_voting && own.epoch >= status.epoch)
                 .then_some(&node.id),
         );
     }
-    ensure!(voting.len() >= status.target_nodes, "only {voting:?} vote");
+    ensure!(
+        voting.len() >= status.target_validators,
+        "only {voting:?} vote"
+    );
 
     let zones = status
         .zones

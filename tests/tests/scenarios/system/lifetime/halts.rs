@@ -155,7 +155,7 @@ async fn roll_out(site: &Site, name: &str, lines: &str, flags: &str) -> anyhow::
 async fn reaches(site: &Site, phase: UpgradePhase) -> anyhow::Result<StatusResponse> {
     site.until(&format!("the upgrade to be {phase:?}"), |status| {
         status
-            .upgrade
+            .latest_upgrade
             .as_ref()
             .is_some_and(|upgrade| upgrade.phase == phase)
     })
@@ -176,7 +176,7 @@ pub(super) async fn mute_release(site: &mut Site) -> anyhow::Result<()> {
         before
             .nodes
             .get(&node.id)
-            .is_some_and(|old| old.incarnation < node.incarnation)
+            .is_some_and(|old| old.node_start_count < node.node_start_count)
     };
     let status = site
         .until("a restart", |status| {

@@ -93,7 +93,7 @@ pub(super) async fn attempt(site: &mut Site, machine: usize) -> anyhow::Result<(
     };
     expect(site, &format!("begin m{machine}"), "failed", code).await?;
     ensure!(
-        site.status().await?.maintenance.is_none(),
+        site.status().await?.zone_maintenance.is_none(),
         "a refusal reserved the zone"
     );
     Ok(())
@@ -158,14 +158,18 @@ async fn reboot(site: &mut Site, machine: usize, longer: Duration) -> anyhow::Re
     )
     .await?;
     let after = site.status().await?;
-    ensure!(after.maintenance.is_none(), "{:?}", after.maintenance);
+    ensure!(
+        after.zone_maintenance.is_none(),
+        "{:?}",
+        after.zone_maintenance
+    );
     for node in after
         .nodes
         .values()
         .filter(|node| is_on(site, node, machine))
     {
         ensure!(
-            node.is_healthy && node.incarnation > ready.nodes[&node.id].incarnation,
+            node.is_healthy && node.node_start_count > ready.nodes[&node.id].node_start_count,
             "not back: {node:?}"
         );
     }
@@ -235,7 +239,7 @@ async fn a_zones_maintenance_window_is_exclusive_survives_a_registry_restart_and
     ] {
         expect(&site, words, state, code).await?;
         ensure!(
-            site.status().await?.maintenance.is_none(),
+            site.status().await?.zone_maintenance.is_none(),
             "`{words}` reserved a zone"
         );
     }
@@ -247,7 +251,11 @@ async fn a_zones_maintenance_window_is_exclusive_survives_a_registry_restart_and
     expect(&site, "end m3", "done", "no_maintenance").await?;
     expect(&site, "end m2 --dry-run", "accepted", "maintenance_ending").await?;
     site.until("the reservation to stand", |status| {
-        status.maintenance.as_ref().map(|reserved| reserved.phase) == Some(MaintenancePhase::Ready)
+        status
+            .zone_maintenance
+            .as_ref()
+            .map(|reserved| reserved.phase)
+            == Some(MaintenancePhase::Ready)
     })
     .await?;
     expect(&site, "end m2", "pending", "maintenance_ending").await?;

@@ -59,12 +59,12 @@ impl Member {
 
         let are_sound = [&of_first, &of_second]
             .iter()
-            .all(|own| own.is_ready_for_transactions && own.unfit_reason.is_none());
+            .all(|own| own.is_ready_for_transactions && own.unfit_to_vote_reason.is_none());
         ensure!(
-            are_sound && of_first.voting != of_second.voting,
+            are_sound && of_first.is_voting != of_second.is_voting,
             "{of_first:?}\n{of_second:?}"
         );
-        Ok(if of_first.voting {
+        Ok(if of_first.is_voting {
             [first, second]
         } else {
             [second, first]
@@ -128,7 +128,7 @@ pub(super) async fn suffer(
     let [validator, spare] = member.wait_green(site).await?;
     site.units[validator].kill().await?;
     eventually("the spare to take over", async || {
-        ensure!(own_status(site, spare).await?.voting, "it does not vote");
+        ensure!(own_status(site, spare).await?.is_voting, "it does not vote");
         Ok(())
     })
     .await

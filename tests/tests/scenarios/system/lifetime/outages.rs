@@ -151,7 +151,7 @@ async fn verify(
                 .await?;
         } else if is_promised && forecast.effect_of_loss == ZoneLossEffect::Replacement {
             site.until("the replacement", |status| {
-                status.nodes.values().filter(|node| node.voting).count() == VALIDATORS
+                status.nodes.values().filter(|node| node.is_voting).count() == VALIDATORS
             })
             .await?;
         }

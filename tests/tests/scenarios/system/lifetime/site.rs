@@ -238,7 +238,7 @@ impl Site {
         let Some(active) = status
             .registry_replicas
             .iter()
-            .find(|replica| replica.active)
+            .find(|replica| replica.is_active)
         else {
             return Ok(self.registry());
         };

@@ -205,7 +205,11 @@ impl Consortium {
     pub(super) async fn wait_voting(&self, number: u8) -> anyhow::Result<()> {
         self.wait(&format!("node{number} to vote"), |status| {
             let shown = node(status, number)?;
-            ensure!(shown.voting, "{shown:?}; plan: {:?}", status.planned_work);
+            ensure!(
+                shown.is_voting,
+                "{shown:?}; plan: {:?}",
+                status.planned_work
+            );
             Ok(())
         })
         .await
@@ -216,7 +220,7 @@ impl Consortium {
         let goal = self.status().await?.height.0 + blocks;
         self.wait(&format!("block {goal}"), |status| {
             let shown = node(status, number)?;
-            ensure!(shown.voting && shown.height.0 >= goal, "{shown:?}");
+            ensure!(shown.is_voting && shown.height.0 >= goal, "{shown:?}");
             Ok(())
         })
         .await

@@ -163,7 +163,7 @@ async fn approvals_survive_a_validator_replacement_only_once_oldest_release_is_r
         .await?
         .params
         .context("no parameters")?
-        .in_force;
+        .params_in_force;
     ensure!(
         in_force.gas_limit == 30_000_000 && !in_force.authority_signs_short_form,
         "{in_force:?}"

@@ -201,7 +201,7 @@ impl Owners {
 /// Returns the machine whose node votes for an owner.
 pub(super) fn validator_of(status: &StatusResponse, owner: u8) -> anyhow::Result<u8> {
     let is_voting =
-        |machine: &u8| super::consortium::node(status, *machine).is_ok_and(|node| node.voting);
+        |machine: &u8| super::consortium::node(status, *machine).is_ok_and(|node| node.is_voting);
     let found = machines_of(owner).into_iter().find(is_voting);
     found.with_context(|| format!("no node of org{owner} votes: {:?}", status.planned_work))
 }

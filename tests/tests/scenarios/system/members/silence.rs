@@ -59,7 +59,7 @@ async fn members_are_warned_of_a_silent_member_suspend_its_validator_and_later_r
         .await?;
     let status = owners.status().await?;
     ensure!(
-        status.target_nodes == 3 && status.owners.len() == 4,
+        status.target_validators == 3 && status.owners.len() == 4,
         "{:?}",
         status.owners
     );

@@ -55,10 +55,9 @@ pub(super) async fn replace_all(cluster: &Cluster, chain: &FilledChain) -> anyho
         processes::signal(one.pid, Signal::TERM)?;
         wait::until("a successor", START, async || {
             let status: StatusResponse = cluster.get("/status").await?;
-            let others = status
-                .nodes
-                .values()
-                .filter(|node| node.voting && node.is_healthy && node.peer_id != one.key.peer_id());
+            let others = status.nodes.values().filter(|node| {
+                node.is_voting && node.is_healthy && node.peer_id != one.key.peer_id()
+            });
             ensure!(others.count() == 4, "planned: {:?}", status.planned_work);
             Ok(())
         })

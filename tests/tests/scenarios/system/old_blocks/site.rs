@@ -133,7 +133,7 @@ impl Site {
     async fn voting(&self) -> anyhow::Result<Vec<NodeStatus>> {
         let nodes = self.status().await?.nodes.into_values();
         Ok(nodes
-            .filter(|node| node.voting && node.is_healthy)
+            .filter(|node| node.is_voting && node.is_healthy)
             .collect())
     }
 
@@ -157,7 +157,7 @@ impl Site {
         }
         // A successor executes every block if it comes before the first checkpoint of a young chain.
         for node in self.voting().await? {
-            if loss != Loss::Drain && node.oldest_block <= Height(1) {
+            if loss != Loss::Drain && node.oldest_held_block <= Height(1) {
                 self.replace(&node, loss).await?;
             }
         }

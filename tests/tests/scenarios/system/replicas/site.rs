@@ -176,7 +176,7 @@ impl Site {
     pub(super) async fn await_healthy(&self, machine: u8) -> anyhow::Result<StatusResponse> {
         let is_healthy = |status: &StatusResponse| {
             status.healthy_nodes == 4
-                && status.consensus_possible
+                && status.is_consensus_possible
                 && status.registry_replicas.len() > 1
         };
         self.await_status(machine, "healthy nodes", is_healthy)
@@ -223,7 +223,7 @@ fn active(status: &StatusResponse) -> Option<u8> {
     let active = status
         .registry_replicas
         .iter()
-        .find(|replica| replica.active)?;
+        .find(|replica| replica.is_active)?;
     let is_at = |machine: &u8| active.url.contains(&format!("10.0.0.{machine}:"));
     REPLICAS.into_iter().find(is_at)
 }

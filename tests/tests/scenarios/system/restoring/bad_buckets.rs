@@ -181,7 +181,10 @@ async fn every_archived_block_is_restored_despite_faults_and_expiring_keys() -> 
     let last = shell.archived(newer.last).await?;
     wait::until("the status to vouch for all", COMMAND, async || {
         let archive = shell.status().await?.backup_archive.context("no archive")?;
-        ensure!(archive.oldest_block == Some(Height(1)), "{archive:?}");
+        ensure!(
+            archive.oldest_restorable_height == Some(Height(1)),
+            "{archive:?}"
+        );
         Ok(())
     })
     .await?;

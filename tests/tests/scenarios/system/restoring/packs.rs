@@ -52,7 +52,9 @@ pub(super) async fn packed(shell: &Shell, last: u64) -> anyhow::Result<()> {
         }
         let archive = shell.status().await?.backup_archive.context("no archive")?;
         ensure!(
-            archive.oldest_block.is_some_and(|oldest| oldest.0 == 1),
+            archive
+                .oldest_restorable_height
+                .is_some_and(|oldest| oldest.0 == 1),
             "{archive:?}"
         );
         Ok(())
@@ -190,7 +192,9 @@ async fn a_pack_that_is_gone_fails_every_check_until_it_returns_or_is_given_up()
     shell.archived(heights[3]).await?;
     let archive = shell.status().await?.backup_archive.context("no archive")?;
     let is_honest = archive.last_verified_block.is_none()
-        && archive.oldest_block.is_some_and(|oldest| oldest.0 > 1);
+        && archive
+            .oldest_restorable_height
+            .is_some_and(|oldest| oldest.0 > 1);
     ensure!(is_honest, "{archive:?}");
 
     shell

@@ -260,7 +260,7 @@ async fn two_restores_of_one_backup_are_never_archived_under_the_same_epoch_numb
         .status()
         .await?
         .backup_archive
-        .and_then(|archive| archive.failure);
+        .and_then(|archive| archive.current_error);
     let failure = failure.context("no failure")?;
     let advice = failure
         .split('`')

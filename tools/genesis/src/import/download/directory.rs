@@ -39,17 +39,19 @@ struct Bookmark {
     head: OldHead,
     /// Height and hash of an ancestor, which still identifies the chain if a reorganization
     /// replaces the head.
-    settled: Option<(u64, B256)>,
+    #[serde(rename = "settled")]
+    settled_ancestor_height_and_hash: Option<(u64, B256)>,
     /// The method by which the last rehearsal obtained the state.
-    rehearsed: Option<Method>,
+    #[serde(rename = "rehearsed")]
+    last_rehearsal_download_method: Option<Method>,
     /// Whether the download of this head has ended.
-    #[serde(default)]
-    is_done: bool,
+    #[serde(rename = "is_done", default)]
+    is_download_finished: bool,
 }
 
 impl Bookmark {
     fn has_settled_block(&self, node: &OldNode) -> anyhow::Result<bool> {
-        self.settled
+        self.settled_ancestor_height_and_hash
             .map_or(Ok(false), |(number, hash)| node.has_block(number, hash))
     }
 }
@@ -96,8 +98,10 @@ impl DownloadDirectory {
             Some(old) if node.has_block(old.head.number, old.head.hash)? => {}
             // A reorganization replaced the head. Trace the blocks above the settled one again.
             Some(old) if old.has_settled_block(node)? => {
-                old.is_done = true;
-                let settled = old.settled.map_or(0, |(number, _)| number);
+                old.is_download_finished = true;
+                let settled = old
+                    .settled_ancestor_height_and_hash
+                    .map_or(0, |(number, _)| number);
                 traces::rewind(&self.file(KEYS), settled + 1)?;
             }
             // The files belong to another chain, or there is no bookmark.
@@ -120,12 +124,12 @@ impl DownloadDirectory {
     /// Returns the block whose download was interrupted.
     pub(super) fn interrupted_head(&self) -> Option<OldHead> {
         self.bookmark
-            .filter(|bookmark| !bookmark.is_done)
+            .filter(|bookmark| !bookmark.is_download_finished)
             .map(|bookmark| bookmark.head)
     }
 
     pub(super) fn rehearsed_method(&self) -> Option<Method> {
-        self.bookmark?.rehearsed
+        self.bookmark?.last_rehearsal_download_method
     }
 
     pub(super) fn has_progress(&self, journal: &str) -> bool {
@@ -139,9 +143,9 @@ impl DownloadDirectory {
         }
         self.save(Bookmark {
             head: ancestry.head,
-            settled: Some(ancestry.settled()),
-            rehearsed: self.rehearsed_method(),
-            is_done: false,
+            settled_ancestor_height_and_hash: Some(ancestry.settled()),
+            last_rehearsal_download_method: self.rehearsed_method(),
+            is_download_finished: false,
         })
     }
 
@@ -166,8 +170,8 @@ impl DownloadDirectory {
     pub(super) fn keep_keys(mut self, method: Method) -> Result<(), FileError> {
         if let Some(bookmark) = self.bookmark {
             self.save(Bookmark {
-                rehearsed: Some(method),
-                is_done: true,
+                last_rehearsal_download_method: Some(method),
+                is_download_finished: true,
                 ..bookmark
             })?;
         }
@@ -201,7 +205,7 @@ fn newest_rehearsal(node: &OldNode, parent: &Path) -> anyhow::Result<Option<(Pat
         let path = entry.path();
         if path.extension().is_some_and(|name| name == EXTENSION)
             && let Ok(Some(bookmark)) = journal::load::<Bookmark>(&path.join(BOOKMARK))
-            && bookmark.rehearsed.is_some()
+            && bookmark.last_rehearsal_download_method.is_some()
             && bookmark.has_settled_block(node)?
             && let Ok(lock) = lock(&path)
         {

@@ -177,7 +177,7 @@ impl StateKeyCollector {
                         .and_then(|request| request.new_values.administrator_changes())
                 {
                     let slots = roles
-                        .grant
+                        .accounts_to_grant
                         .iter()
                         .map(|account| Address::new(account.0).into_word());
                     self.add_account(PERMISSIONS_ADDRESS, slots)?;

@@ -28,11 +28,14 @@ const BATCH_KEYS: usize = 256;
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 struct Cursor {
     /// The last key that was handled. The download resumes after it.
-    last: Option<Key>,
+    #[serde(rename = "last")]
+    last_handled_key: Option<Key>,
     /// The account whose line is not closed yet.
-    open: Option<Address>,
+    #[serde(rename = "open")]
+    account_with_open_line: Option<Address>,
     /// Whether the open account's line has a slot, so that the next slot needs a comma.
-    has_slots: bool,
+    #[serde(rename = "has_slots")]
+    open_line_has_slots: bool,
 }
 
 impl Cursor {
@@ -45,8 +48,8 @@ impl Cursor {
             storage_root,
             code,
         } = account;
-        self.open = Some(*address);
-        self.has_slots = false;
+        self.account_with_open_line = Some(*address);
+        self.open_line_has_slots = false;
 
         let root = json!(storage_root);
         write!(
@@ -56,13 +59,13 @@ impl Cursor {
     }
 
     fn slot(&mut self, out: &mut dyn Write, slot: B256, value: U256) -> io::Result<()> {
-        let comma = if self.has_slots { "," } else { "" };
-        self.has_slots = true;
+        let comma = if self.open_line_has_slots { "," } else { "" };
+        self.open_line_has_slots = true;
         write!(out, r#"{comma}"{slot}":"{value:#x}""#)
     }
 
     fn end_account(&mut self, out: &mut dyn Write) -> io::Result<()> {
-        if self.open.take().is_some() {
+        if self.account_with_open_line.take().is_some() {
             out.write_all(b"}}\n")?;
         }
         Ok(())
@@ -86,13 +89,15 @@ pub(super) fn download(
     let head = U64::from(head);
 
     begin_progress_step(progress, "downloading accounts", 0);
-    let mut keys = keys.sorted_after(cursor.last, progress)?.peekable();
+    let mut keys = keys
+        .sorted_after(cursor.last_handled_key, progress)?
+        .peekable();
     while keys.peek().is_some() {
         let mut batch = keys
             .by_ref()
             .take(BATCH_KEYS)
             .collect::<Result<Vec<_>, _>>()?;
-        cursor.last = batch.last().copied();
+        cursor.last_handled_key = batch.last().copied();
 
         // Drop the keys of accounts that do not exist. The open account is from an earlier batch.
         let addresses = batch
@@ -100,7 +105,10 @@ pub(super) fn download(
             .filter(|key| key.slot.is_none())
             .map(|key| key.address);
         let accounts = existing_accounts(node, head, &Vec::from_iter(addresses))?;
-        batch.retain(|key| cursor.open == Some(key.address) || accounts.contains_key(&key.address));
+        batch.retain(|key| {
+            cursor.account_with_open_line == Some(key.address)
+                || accounts.contains_key(&key.address)
+        });
 
         let params = batch
             .iter()

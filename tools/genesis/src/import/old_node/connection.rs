@@ -27,14 +27,14 @@ pub(crate) struct ConnectionArgs {
     no_proxy: Option<String>,
     /// For HTTPS: CA bundle (PEM) that is trusted beside the system's CAs.
 
-    #[arg(long, env = "CA_FILE", value_name = "FILE")]
-    ca: Option<PathBuf>,
+    #[arg(id = "ca", long = "ca", env = "CA_FILE", value_name = "FILE")]
+    extra_ca_file: Option<PathBuf>,
 }
 
 impl ConnectionArgs {
     pub(crate) fn without_proxy(&self) -> Self {
         Self {
-            ca: self.ca.clone(),
+            extra_ca_file: self.extra_ca_file.clone(),
             ..Self::default()
         }
     }
@@ -61,7 +61,7 @@ impl ConnectionArgs {
         // Trust the system's CAs too. `CA_FILE` may be set for the new chain, whose CA has not
         // signed the old node's certificate.
         let has_tls = url.trim().to_ascii_lowercase().starts_with("https:");
-        let trust = match self.ca.as_deref().filter(|_| has_tls) {
+        let trust = match self.extra_ca_file.as_deref().filter(|_| has_tls) {
             Some(file) => read_ca_file(file)?.with_system(),
             None => TlsTrust::System,
         };

@@ -177,7 +177,7 @@ pub(super) struct OldTransaction {
     #[serde(default)]
     input: Bytes,
     #[serde(rename = "type")]
-    kind: Option<U8>,
+    transaction_type: Option<U8>,
     v: Option<U256>,
     gas_price: Option<U128>,
     max_fee_per_gas: Option<U128>,
@@ -199,7 +199,7 @@ impl OldTransaction {
     pub(super) fn env(&self) -> TxEnv {
         let authorizations = self.authorization_list.iter().flatten().cloned();
         TxEnv {
-            tx_type: self.kind.unwrap_or_default().to(),
+            tx_type: self.transaction_type.unwrap_or_default().to(),
             caller: self.from,
             gas_limit: self.gas.to(),
             gas_price: self

@@ -62,79 +62,93 @@ pub(super) enum Cause {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct AffectedTransactions {
     pub(super) contract: Address,
-    pub(super) code: Cause,
+    #[serde(rename = "code")]
+    pub(super) cause: Cause,
     message: String,
-    pub(super) transactions: u64,
-    pub(super) last_transaction: B256,
-    pub(super) last_block: u64,
+    #[serde(rename = "transactions")]
+    pub(super) transaction_count: u64,
+    #[serde(rename = "last_transaction")]
+    pub(super) last_transaction_hash: B256,
+    #[serde(rename = "last_block")]
+    pub(super) last_block_height: u64,
 }
 
 /// The result of running the transactions since the old chain's last fork under both sets of rules.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(in crate::import) struct Comparison {
-    pub(super) compared: u64,
-    pub(super) differing: u64,
+    #[serde(rename = "compared")]
+    pub(super) compared_transactions: u64,
+    #[serde(rename = "differing")]
+    pub(super) differing_transactions: u64,
     /// Sorted by cause, and then the most recent first. At most [`MAX_PER_REASON`] entries of a
     /// cause are kept.
-    pub(super) changes: Vec<AffectedTransactions>,
+    #[serde(rename = "changes")]
+    pub(super) differences_by_cause: Vec<AffectedTransactions>,
 }
 
 impl Comparison {
     pub(super) fn is_empty(&self) -> bool {
-        self.compared == 0
+        self.compared_transactions == 0
     }
 
     /// Counts a transaction, which must be newer than all that were counted before. `change` has
     /// the contract and the cause if the transaction ends differently.
     pub(super) fn add(&mut self, change: Option<(Address, Cause)>, block: u64, transaction: B256) {
-        self.compared += 1;
+        self.compared_transactions += 1;
         let Some((contract, code)) = change else {
             return;
         };
-        self.differing += 1;
+        self.differing_transactions += 1;
 
         // The entries of this cause are `first..end`.
-        let first = self.changes.partition_point(|change| change.code < code);
-        let end = self.changes.partition_point(|change| change.code <= code);
-        let existing_index = (first..end).find(|index| self.changes[*index].contract == contract);
-        let earlier_count = existing_index.map_or(0, |index| self.changes[index].transactions);
+        let first = self
+            .differences_by_cause
+            .partition_point(|change| change.cause < code);
+        let end = self
+            .differences_by_cause
+            .partition_point(|change| change.cause <= code);
+        let existing_index =
+            (first..end).find(|index| self.differences_by_cause[*index].contract == contract);
+        let earlier_count = existing_index.map_or(0, |index| {
+            self.differences_by_cause[index].transaction_count
+        });
 
         // The new entry replaces the contract's previous one, or else the oldest of a full list.
         if let Some(index) = existing_index {
-            self.changes.remove(index);
+            self.differences_by_cause.remove(index);
         } else if end - first == MAX_PER_REASON {
-            self.changes.remove(end - 1);
+            self.differences_by_cause.remove(end - 1);
         }
 
         let change = AffectedTransactions {
             contract,
-            code,
+            cause: code,
             message: code.to_string(),
-            transactions: earlier_count + 1,
-            last_transaction: transaction,
-            last_block: block,
+            transaction_count: earlier_count + 1,
+            last_transaction_hash: transaction,
+            last_block_height: block,
         };
-        self.changes.insert(first, change);
+        self.differences_by_cause.insert(first, change);
     }
 }
 
 impl fmt::Display for Comparison {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self {
-            compared,
-            differing,
-            changes,
+            compared_transactions: compared,
+            differing_transactions: differing,
+            differences_by_cause: changes,
         } = self;
         writeln!(
             f,
             "Old transactions that end differently under the new rules: {differing} of the {compared} since the last fork"
         )?;
-        for group in changes.chunk_by(|a, b| a.code == b.code) {
+        for group in changes.chunk_by(|a, b| a.cause == b.cause) {
             for AffectedTransactions {
                 contract,
-                transactions,
-                last_transaction,
-                last_block,
+                transaction_count: transactions,
+                last_transaction_hash: last_transaction,
+                last_block_height: last_block,
                 ..
             } in group
             {
@@ -143,7 +157,7 @@ impl fmt::Display for Comparison {
                     "  {contract}: {transactions}, last {last_transaction} in block {last_block}"
                 )?;
             }
-            writeln!(f, "      {}", group[0].code)?;
+            writeln!(f, "      {}", group[0].cause)?;
         }
         Ok(())
     }
@@ -155,7 +169,7 @@ struct TransactionEffects<'a> {
     output: Option<&'a Bytes>,
     logs: &'a [Log],
     /// Nonce, balance and code hash; `None` if the account was destroyed.
-    accounts: BTreeMap<Address, Option<(u64, U256, B256)>>,
+    account_nonce_balance_code_hash: BTreeMap<Address, Option<(u64, U256, B256)>>,
     slots: BTreeMap<(Address, U256), U256>,
 }
 
@@ -166,18 +180,20 @@ impl<'a> TransactionEffects<'a> {
         let mut effects = Self {
             output: outcome.result.output(),
             logs: outcome.result.logs(),
-            accounts: BTreeMap::new(),
+            account_nonce_balance_code_hash: BTreeMap::new(),
             slots: BTreeMap::new(),
         };
         for (&address, account) in &outcome.state {
             let info = &account.info;
             if account.is_selfdestructed() {
-                effects.accounts.insert(address, None);
+                effects
+                    .account_nonce_balance_code_hash
+                    .insert(address, None);
                 continue;
             }
             if account.is_changed() && !fee_accounts.contains(&address) {
                 effects
-                    .accounts
+                    .account_nonce_balance_code_hash
                     .insert(address, Some((info.nonce, info.balance, info.code_hash)));
             }
             let slots = account.changed_storage_slots();

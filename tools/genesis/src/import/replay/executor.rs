@@ -29,35 +29,42 @@ use crate::import::{heights::BLOCKHASH_WINDOW, old_node::OldHeadFault};
 #[derive(Serialize, Deserialize)]
 pub(super) struct Position {
     /// Digest of the accounts of block 0.
-    pub(super) genesis: B256,
+    #[serde(rename = "genesis")]
+    pub(super) genesis_accounts_digest: B256,
     /// The last block that was executed.
-    pub(super) height: u64,
+    #[serde(rename = "height")]
+    pub(super) last_executed_height: u64,
     /// The last block with a transaction.
-    pub(super) last_busy_height: u64,
+    #[serde(rename = "last_busy_height")]
+    pub(super) last_nonempty_block_height: u64,
     /// The hashes that `BLOCKHASH` can read, from the last executed block backwards.
-    hashes: VecDeque<B256>,
+    #[serde(rename = "hashes")]
+    recent_block_hashes: VecDeque<B256>,
     /// The `SpecId` of the last executed block.
-    fork: u8,
-    pub(super) first_transaction: Option<B256>,
-    pub(super) comparison: Comparison,
+    #[serde(rename = "fork")]
+    last_block_spec_id: u8,
+    #[serde(rename = "first_transaction")]
+    pub(super) first_transaction_hash: Option<B256>,
+    #[serde(rename = "comparison")]
+    pub(super) new_rules_comparison: Comparison,
 }
 
 impl Position {
     pub(super) fn new(genesis: B256) -> Self {
         Self {
-            genesis,
-            height: 0,
-            last_busy_height: 0,
-            hashes: VecDeque::new(),
-            fork: 0,
-            first_transaction: None,
-            comparison: Comparison::default(),
+            genesis_accounts_digest: genesis,
+            last_executed_height: 0,
+            last_nonempty_block_height: 0,
+            recent_block_hashes: VecDeque::new(),
+            last_block_spec_id: 0,
+            first_transaction_hash: None,
+            new_rules_comparison: Comparison::default(),
         }
     }
 
     /// Returns the hash of the last block, unless that is the genesis.
     pub(super) fn hash(&self) -> Option<B256> {
-        self.hashes.front().copied()
+        self.recent_block_hashes.front().copied()
     }
 }
 
@@ -96,24 +103,24 @@ impl ReplayExecutor {
         match position.hash() {
             Some(parent) => ensure!(
                 parent == block.parent_hash,
-                OldHeadFault::Reorganized(position.height)
+                OldHeadFault::Reorganized(position.last_executed_height)
             ),
-            None => position.hashes.push_front(block.parent_hash),
+            None => position.recent_block_hashes.push_front(block.parent_hash),
         }
 
         // Restart the comparison at each fork. Whatever differs from the rules of an earlier fork
         // has already changed on the old chain.
-        if position.fork != u8::from(rules.spec) {
-            position.fork = rules.spec.into();
-            position.comparison = Comparison::default();
+        if position.last_block_spec_id != u8::from(rules.spec) {
+            position.last_block_spec_id = rules.spec.into();
+            position.new_rules_comparison = Comparison::default();
         }
 
         let env = ReplayEvmEnv::new(self.chain_id, &rules, block);
         let mut run = OldBlockReplay {
             world: ReplayWorldState {
                 state,
-                parent_height: position.height,
-                recent_block_hashes: &position.hashes,
+                parent_height: position.last_executed_height,
+                recent_block_hashes: &position.recent_block_hashes,
             },
             new_rules_rehearsal: NewRulesRehearsal::of(&env, block),
             env,
@@ -124,10 +131,12 @@ impl ReplayExecutor {
 
         let mut gas_used = 0_u64;
         for transaction in &block.transactions {
-            let transaction_gas = run.transact(transaction, &mut position.comparison)?;
+            let transaction_gas = run.transact(transaction, &mut position.new_rules_comparison)?;
             gas_used = gas_used.saturating_add(transaction_gas);
-            position.first_transaction.get_or_insert(transaction.hash);
-            position.last_busy_height = block.number();
+            position
+                .first_transaction_hash
+                .get_or_insert(transaction.hash);
+            position.last_nonempty_block_height = block.number();
         }
 
         let header_gas_used: u64 = block.gas_used.to();
@@ -141,9 +150,11 @@ impl ReplayExecutor {
         );
         run.end()?;
 
-        position.height = block.number();
-        position.hashes.push_front(block.hash);
-        position.hashes.truncate(BLOCKHASH_WINDOW as usize);
+        position.last_executed_height = block.number();
+        position.recent_block_hashes.push_front(block.hash);
+        position
+            .recent_block_hashes
+            .truncate(BLOCKHASH_WINDOW as usize);
         Ok(())
     }
 }

@@ -54,7 +54,7 @@ fn replaying_blocks_from_a_node_with_default_settings_rebuilds_the_whole_state()
         let site = site(head);
         let report = import(&site).unwrap();
         assert_eq!(
-            json!(report.state.root),
+            json!(report.state.old_state_root),
             site.node().block(head)["stateRoot"]
         );
         assert_eq!(report.state.accounts, state(head).accounts.len() as u64);
@@ -66,14 +66,14 @@ fn replaying_blocks_from_a_node_with_default_settings_rebuilds_the_whole_state()
 fn a_trial_import_reports_contract_and_cause_for_transactions_that_would_behave_differently() {
     let report = rehearse(&site(ISTANBUL_HEAD));
     assert!(report.to_string().contains("2,300 gas"));
-    let comparison = report.replay.unwrap();
-    let changes = comparison.changes.iter();
+    let comparison = report.new_rules_comparison.unwrap();
+    let changes = comparison.differences_by_cause.iter();
     let found = changes.map(|change| {
         (
-            change.code,
+            change.cause,
             change.contract,
-            change.transactions,
-            change.last_block,
+            change.transaction_count,
+            change.last_block_height,
         )
     });
     assert_eq!(
@@ -123,15 +123,21 @@ fn a_trial_import_reports_contract_and_cause_for_transactions_that_would_behave_
             ),
         ]
     );
-    assert_eq!((comparison.compared, comparison.differing), (30, 8));
+    assert_eq!(
+        (
+            comparison.compared_transactions,
+            comparison.differing_transactions
+        ),
+        (30, 8)
+    );
 
     // Berlin has already broken the wallet, so the move does not.
-    let later = rehearse(&site(LONDON_HEAD)).replay.unwrap();
+    let later = rehearse(&site(LONDON_HEAD)).new_rules_comparison.unwrap();
     assert!(
         later
-            .changes
+            .differences_by_cause
             .iter()
-            .all(|change| change.code != Cause::Stipend),
+            .all(|change| change.cause != Cause::Stipend),
         "{later}"
     );
 }
@@ -141,9 +147,12 @@ fn a_tight_gas_limit_is_distinguished_from_a_broken_contract() {
     let site = site(ISTANBUL_HEAD);
     // A write through the proxy, which used 42,873 gas.
     site.node().recorded[42]["transactions"][0]["gas"] = json!(U64::from(44_000));
-    let changes = rehearse(&site).replay.unwrap().changes;
+    let changes = rehearse(&site)
+        .new_rules_comparison
+        .unwrap()
+        .differences_by_cause;
     let last = changes.last().unwrap();
-    assert_eq!((last.code, last.last_block), (Cause::GasLimit, 42));
+    assert_eq!((last.cause, last.last_block_height), (Cause::GasLimit, 42));
 }
 
 #[test]
@@ -157,7 +166,12 @@ fn the_report_of_changed_outcomes_keeps_only_the_most_recent_contracts_per_cause
             B256::ZERO,
         );
     }
-    let blocks = Vec::from_iter(comparison.changes.iter().map(|change| change.last_block));
+    let blocks = Vec::from_iter(
+        comparison
+            .differences_by_cause
+            .iter()
+            .map(|change| change.last_block_height),
+    );
     assert_eq!(blocks.len(), 1 + MAX_PER_REASON);
     assert_eq!(
         (blocks[0], blocks[1], blocks[MAX_PER_REASON]),
@@ -175,7 +189,10 @@ fn the_import_continues_a_rehearsal_from_its_last_settled_block() {
         Vec::from_iter(LONDON_HEAD - REORG_DEPTH + 1..=LONDON_HEAD)
     );
     assert_eq!(site.node().count("debug_accountRange"), 0);
-    assert_eq!(json!(report.replay), json!(rehearsed.replay));
+    assert_eq!(
+        json!(report.new_rules_comparison),
+        json!(rehearsed.new_rules_comparison)
+    );
     assert!(site.has_only_the_genesis());
 }
 

@@ -13,7 +13,7 @@ fn a_genesis_with_a_curve_other_than_secp256k1_is_refused() {
 
     let usual = of(&with_curve("secp256k1"));
     assert_eq!(
-        reason(&usual.report.unsupported, "config.ecCurve"),
+        reason(&usual.report.unsupported_fields, "config.ecCurve"),
         Some(FieldDeviationReason::Same)
     );
 }
@@ -30,7 +30,7 @@ fn a_chain_that_lifted_the_gas_cap_stays_on_prague() {
         ));
         assert_eq!(new.template["config"]["osakaTime"], osaka_time, "{cap}");
         assert_eq!(
-            reason(&new.report.differs, "config.qbft.pertxgaslimit"),
+            reason(&new.report.differing_fields, "config.qbft.pertxgaslimit"),
             Some(expected)
         );
     }
@@ -55,7 +55,7 @@ fn an_unknown_setting_is_reported_at_any_depth() {
     let warning = new.report.unknown_settings().unwrap();
     for field in fields {
         assert_eq!(
-            reason(&new.report.unsupported, field),
+            reason(&new.report.unsupported_fields, field),
             Some(FieldDeviationReason::Unknown),
             "{field}"
         );
@@ -87,9 +87,16 @@ fn a_free_gas_chain_is_imported_with_a_zero_minimum_base_fee_and_no_notes_about_
             FieldDeviationReason::FeeFloor,
             FieldDeviationReason::BaseFees,
         ];
-        for entry in new.report.differs.iter().chain(&new.report.unsupported) {
+        for entry in new
+            .report
+            .differing_fields
+            .iter()
+            .chain(&new.report.unsupported_fields)
+        {
             assert!(
-                !entry.code.is_some_and(|code| priced.contains(&code)),
+                !entry
+                    .deviation_reason
+                    .is_some_and(|code| priced.contains(&code)),
                 "{entry:?}"
             );
         }
@@ -103,7 +110,7 @@ fn a_beneficiary_is_read_as_besu_reads_it() {
     ));
     let field = "config.qbft.miningbeneficiary";
     assert_eq!(
-        reason(&zero.report.differs, field),
+        reason(&zero.report.differing_fields, field),
         Some(FieldDeviationReason::ZeroBeneficiary)
     );
 
@@ -135,8 +142,12 @@ fn a_besu_account_permissioning_contract_stays_in_force_with_the_account_rules_f
     );
 
     let new = keeping(A).unwrap();
-    assert_eq!(json!(new.genesis.axolotl().account_rules), json!(A));
-    let of_contract = |contract: Address| reason(&new.report.differs, &format!("alloc.{contract}"));
+    assert_eq!(
+        json!(new.genesis.axolotl().account_rules_contract),
+        json!(A)
+    );
+    let of_contract =
+        |contract: Address| reason(&new.report.differing_fields, &format!("alloc.{contract}"));
     assert_eq!(
         of_contract(A),
         Some(FieldDeviationReason::PermissioningKept)

@@ -56,14 +56,14 @@ fn manifest(
     timelines: Option<TimelineAncestry>,
 ) -> Manifest {
     Manifest {
-        name,
-        time: String::new(),
+        directory_name: name,
+        started_at_rfc3339: String::new(),
         chain_id: 1,
         genesis_hash: Hash([0; 32]),
         summary: BackupSummary {
             height: Height(height),
             state_root: Hash([0; 32]),
-            state_only: false,
+            is_state_only: false,
             source_node: NodeId::numbered(1),
             size_bytes: 0,
         },
@@ -121,7 +121,7 @@ fn removed_names(backups: &[Backup], keep: usize, mutant: Mutant) -> Vec<String>
     let is_intact = |manifest: &Manifest| {
         let backup = backups
             .iter()
-            .find(|one| one.manifest.name == manifest.name);
+            .find(|one| one.manifest.directory_name == manifest.directory_name);
         backup.unwrap().is_intact || mutant == Mutant::DamageIgnored
     };
     let retention = BackupRetention {
@@ -131,7 +131,7 @@ fn removed_names(backups: &[Backup], keep: usize, mutant: Mutant) -> Vec<String>
 
     let surplus = retention.surplus(&manifests[0], &manifests[1..], is_intact);
     let removed = surplus.into_iter().filter(|(_, needed)| needed.is_none());
-    removed.map(|(old, _)| old.name.clone()).collect()
+    removed.map(|(old, _)| old.directory_name.clone()).collect()
 }
 
 fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
@@ -152,7 +152,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
         backups.insert(0, new.clone());
 
         let names = removed_names(&backups, keep, mutant);
-        let is_removed = |one: &Backup| names.contains(&one.manifest.name);
+        let is_removed = |one: &Backup| names.contains(&one.manifest.directory_name);
         if backups.iter().take(keep).any(is_removed) {
             return Err(Violation::NewestRemoved);
         }
@@ -219,7 +219,7 @@ fn a_chain_that_prunes_keeps_only_the_backups_that_its_history_needs() {
         };
         let surplus = retention.surplus(&window(10), &others, |_| true);
         let kept = surplus.into_iter().filter(|(_, needed)| needed.is_some());
-        Vec::from_iter(kept.map(|(old, _)| old.name.as_str()))
+        Vec::from_iter(kept.map(|(old, _)| old.directory_name.as_str()))
     };
 
     assert_eq!(kept(false), ["5", "0"]);

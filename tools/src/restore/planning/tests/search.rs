@@ -105,12 +105,12 @@ impl ChainCopy {
             height: Height(self.height()),
             hash: self.hash(),
             timestamp: 0,
-            epoch: self.epoch,
-            validators: vec![validator.clone()],
+            next_block_epoch: self.epoch,
+            next_block_validators: vec![validator.clone()],
             quorum: 1,
             min_survivors_for_recovery: 1,
             authority_generation: 0,
-            ownership: None,
+            chain_ownership: None,
         };
 
         let state = DiskState {
@@ -119,7 +119,7 @@ impl ChainCopy {
                 public_key: validator.public_key,
             },
             held_blocks: HeldBlocks {
-                oldest_block: Height(self.oldest),
+                oldest_block_height: Height(self.oldest),
                 chain_end: position,
             },
             genesis_height: Origin::ZERO,
@@ -188,8 +188,8 @@ impl World {
             _ => command.timeline,
         };
         let args = RestoreArgs {
-            timeline: named.map(|number| number.to_string().parse().unwrap()),
-            height: command.height,
+            restart_from_timeline: named.map(|number| number.to_string().parse().unwrap()),
+            restart_from_height: command.height,
             ..RestoreArgs::default()
         };
 
@@ -327,7 +327,7 @@ impl World {
         };
 
         let highest = copies.iter().map(|copy| copy.epoch.0).max().unwrap();
-        let limit = plan.last_kept_block.epoch.0 + MAX_EPOCH_STEP;
+        let limit = plan.last_kept_block.next_block_epoch.0 + MAX_EPOCH_STEP;
         if self.mutant == Mutant::NumbersHalved {
             epoch = Epoch(highest + (limit - highest).div_ceil(2));
         }

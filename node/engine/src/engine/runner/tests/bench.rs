@@ -68,8 +68,8 @@ pub(super) fn other_start() -> RegistryStart {
 
 pub(super) fn ballot(attempt: u64) -> Ballot {
     Ballot {
-        registry_start: start(),
-        attempt,
+        opening_registry_run: start(),
+        attempt_number: attempt,
     }
 }
 
@@ -194,14 +194,14 @@ impl Bench {
                 PeerStatus {
                     chain: shown.spec().chain,
                     height: head.height(),
-                    oldest_height: Height(1),
+                    oldest_held_height: Height(1),
                     head_hash: Hash(head.hash.0),
-                    epoch: head.validators.epoch(),
-                    sealed_epoch: facts.sealed_epoch,
-                    is_unfit: facts.is_unfit,
-                    version: String::new(),
-                    receiver_highest_vote: facts.highest_votes.get(peer).cloned(),
-                    receiver_seal: facts.seal_notes.get(peer).cloned(),
+                    epoch: head.next_block_validators.epoch(),
+                    sealed_epoch: facts.highest_sealed_epoch,
+                    is_unfit_to_vote: facts.is_unfit_to_vote,
+                    software_version: String::new(),
+                    receiver_highest_vote: facts.encoded_highest_votes.get(peer).cloned(),
+                    receiver_sealed_note: facts.encoded_seal_notes.get(peer).cloned(),
                 }
             }),
             &mut Registry::default(),
@@ -233,7 +233,7 @@ impl Bench {
             previous_run: previous.clone(),
             volume: data.volume_id(),
             network,
-            incarnation: data.incarnation(),
+            data_dir_start_count: data.incarnation(),
             peer_status_data: Arc::clone(&book),
             data_dir: data,
             last_obeyed_authority: tokio::sync::watch::channel(
@@ -438,7 +438,7 @@ impl Bench {
         let author = key(seed).public();
         let statement = SealStatement {
             author,
-            volume: VolumeId([seed; 16]),
+            volume_id: VolumeId([seed; 16]),
             sealed_epoch: Epoch(0),
             ballot,
             head_height: Height(0),
@@ -484,11 +484,11 @@ impl Bench {
         EpochRecord {
             number: Epoch(1),
             kind: RecordKind::Recovery,
-            predecessor_hash: head.validators.record_hash(),
+            predecessor_hash: head.next_block_validators.record_hash(),
             members: authors.chain([member(5), member(6)]).collect(),
-            base_height: Height(u64::from(adopted.is_some())),
+            starts_after_height: Height(u64::from(adopted.is_some())),
             expiry_height: None,
-            handover: Some(Box::new(EpochHandover {
+            lost_epoch_handover: Some(Box::new(EpochHandover {
                 ballot,
                 seal_statements: statements.to_vec(),
                 base_block_hash: base,
@@ -532,7 +532,7 @@ impl Bench {
             let peers = here.peers();
             peers
                 .iter()
-                .any(|p| p.key == there.key() && p.is_connected && p.is_subscribed)
+                .any(|p| p.key == there.key() && p.is_connected && p.is_subscribed_to_consensus)
         };
         while !(reaches(one, two) && reaches(two, one)) {
             assert!(
@@ -563,8 +563,8 @@ pub(super) async fn wait(what: &str, bench: &mut Bench, condition: impl Fn(&Benc
 pub(super) fn testimony(from: PublicKey, vote: Option<SignedVote>) -> Input {
     Input::HighestVoteSeen(AmnesiaCheckAnswer {
         from,
-        highest_vote: vote,
+        highest_vote_of_asker: vote,
         head_height: Height(0),
-        is_unfit: false,
+        may_have_lost_votes: false,
     })
 }

@@ -50,8 +50,8 @@ fn a_transaction_is_dropped_for_using_too_much_cpu_time_but_kept_if_only_the_mac
         txpool.add(tx.clone(), TxOrigin::Peer, sender).unwrap();
 
         let mut builder = HeavyBlockBuilder {
-            timeout,
-            cpu_time_limit: cpu_time,
+            attempt_timeout: timeout,
+            transaction_cpu_time_limit: cpu_time,
             ..HeavyBlockBuilder::default()
         };
         for is_heavy in [false, true] {

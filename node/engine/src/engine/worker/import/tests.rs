@@ -23,7 +23,7 @@ fn eventful(dir: &Path) -> Chain {
     grow_by(&chain, 3, &[1, 2, 3]);
     let first = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
     chain.recovery().activate(&first, None).unwrap();
-    let in_force = |chain: &Chain| chain.head().validators.record_hash();
+    let in_force = |chain: &Chain| chain.head().next_block_validators.record_hash();
     let again = draft(&chain, 7, in_force(&chain), &[1, 5], &[1, 5, 3, 4], None);
     chain
         .recovery()
@@ -75,8 +75,8 @@ fn sync_blocks(chain: &Chain, from: u64) -> Vec<SyncBlock> {
                 .iter()
                 .map(|record| (**record).clone())
                 .collect(),
-            encoded_block: raw.block,
-            proof: raw.proof,
+            encoded_block: raw.encoded_block,
+            finality_proof: raw.proof,
         })
         .collect()
 }
@@ -109,7 +109,7 @@ fn a_new_node_syncs_across_epochs_that_began_with_a_recovery() {
         blocks.iter().map(|b| b.records.len()).collect::<Vec<_>>(),
         [0, 0, 0, 2, 0, 0, 0, 1, 0]
     );
-    assert!(blocks[6].proof.record().is_some());
+    assert!(blocks[6].finality_proof.record().is_some());
     // Split the blocks into two batches at every height, and restart the node between the batches.
     // The extreme cuts apply the blocks one by one, and all at once.
     for cut in 0..=blocks.len() {
@@ -125,7 +125,10 @@ fn a_new_node_syncs_across_epochs_that_began_with_a_recovery() {
         }
         assert_eq!(apply(&mut worker, &blocks[cut..]), Ok(Height(9)));
         let (own, other) = (worker.chain.head(), chain.head());
-        assert_eq!((own.hash, own.validators.epoch()), (other.hash, Epoch(9)));
+        assert_eq!(
+            (own.hash, own.next_block_validators.epoch()),
+            (other.hash, Epoch(9))
+        );
         assert_eq!(worker.chain.validator_sets(), chain.validator_sets());
         assert_eq!(
             worker.chain.recovery().newest_record(),
@@ -209,7 +212,7 @@ fn an_invalid_epoch_record_is_blamed_on_its_sender_and_sync_continues_from_an_ho
         (
             "signed by somebody",
             4,
-            |b| b.records[0].signature = KeyPair::from_seed(&[9; 32]).sign(b"x"),
+            |b| b.records[0].authority_signature = KeyPair::from_seed(&[9; 32]).sign(b"x"),
             3,
         ),
         (
@@ -222,9 +225,9 @@ fn an_invalid_epoch_record_is_blamed_on_its_sender_and_sync_continues_from_an_ho
             "a record that adopts nothing",
             7,
             |b| {
-                let mut record = b.proof.record().unwrap().clone();
-                record.record.handover = None;
-                b.proof = FinalityProof::Record(Box::new(record));
+                let mut record = b.finality_proof.record().unwrap().clone();
+                record.record.lost_epoch_handover = None;
+                b.finality_proof = FinalityProof::Record(Box::new(record));
             },
             6,
         ),
@@ -237,8 +240,8 @@ fn an_invalid_epoch_record_is_blamed_on_its_sender_and_sync_continues_from_an_ho
                     let chain = open_four(open.path(), StorageOptions::default());
                     sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5])
                 });
-                record.record.base_height = Height(5);
-                b.proof = FinalityProof::Record(Box::new(record));
+                record.record.starts_after_height = Height(5);
+                b.finality_proof = FinalityProof::Record(Box::new(record));
             },
             4,
         ),
@@ -281,7 +284,7 @@ fn a_recovery_reports_the_new_epoch_once_and_a_block_decided_by_the_old_epoch_is
             }) => {
                 assert!(!known && !decided);
                 assert_eq!(
-                    (head.height(), head.validators.epoch()),
+                    (head.height(), head.next_block_validators.epoch()),
                     (Height(3), Epoch(5))
                 );
             }

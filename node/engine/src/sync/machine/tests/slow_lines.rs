@@ -59,7 +59,7 @@ impl Scenario {
                     }
                 }
             }
-            if machine.tip == self.head {
+            if machine.own_tip_height == self.head {
                 return true;
             }
 

@@ -7,7 +7,7 @@ const HEAD: Height = Height(9);
 
 fn at(second: u64) -> ClockReadings {
     ClockReadings {
-        now: Now::from_secs(second),
+        monotonic_now: Now::from_secs(second),
         wall_ms: second * 1_000,
     }
 }
@@ -27,8 +27,8 @@ fn block(height: u64, timestamp: u64, at_head: bool) -> ArchiverReport {
 #[test]
 fn lag_is_the_time_since_the_archive_was_last_complete() {
     let mut archive = ArchiveLag::default();
-    assert_eq!(archive.shown(at(99).now), None);
-    assert_eq!(archive.warning(MAX_LAG, at(99).now), None);
+    assert_eq!(archive.shown(at(99).monotonic_now), None);
+    assert_eq!(archive.warning(MAX_LAG, at(99).monotonic_now), None);
     for (case, second, report, lag) in [
         ("the start", 100, None, 0),
         ("no report", 131, None, 31),
@@ -42,7 +42,7 @@ fn lag_is_the_time_since_the_archive_was_last_complete() {
         ("a clock ahead", 310, Some(block(10, u64::MAX, false)), 0),
         ("dead again", 350, None, 40),
     ] {
-        let now = at(second).now;
+        let now = at(second).monotonic_now;
         archive.start(now);
         if let Some(report) = report {
             archive.report(at(second), HEAD, report);
@@ -64,7 +64,7 @@ fn a_lasting_archiver_failure_causes_a_warning_even_while_blocks_are_archived() 
         let cause = cause.map(str::to_owned);
         let report = ArchiverReport {
             archive_end: None,
-            failure: cause.clone(),
+            current_error: cause.clone(),
             ..block(9, 0, true)
         };
         archive.report(at(second), HEAD, report);
@@ -73,14 +73,14 @@ fn a_lasting_archiver_failure_causes_a_warning_even_while_blocks_are_archived() 
             lag_seconds: 0,
             cause,
         });
-        assert_eq!(archive.warning(MAX_LAG, at(second).now), expected);
+        assert_eq!(archive.warning(MAX_LAG, at(second).monotonic_now), expected);
     }
 }
 
 #[test]
 fn losing_archived_blocks_lowers_the_restorable_height_and_warns_at_once() {
     let failed = |lost_from: Option<u64>| ArchiverReport {
-        failure: Some("cause".to_owned()),
+        current_error: Some("cause".to_owned()),
         first_unrestorable_block: lost_from.map(Height),
         ..Default::default()
     };
@@ -96,12 +96,15 @@ fn losing_archived_blocks_lowers_the_restorable_height_and_warns_at_once() {
     ] {
         archive.report(at(0), HEAD, report);
         assert_eq!(
-            archive.shown(at(0).now).unwrap().newest_restorable_height,
+            archive
+                .shown(at(0).monotonic_now)
+                .unwrap()
+                .newest_restorable_height,
             height.map(Height),
             "{case}"
         );
         assert_eq!(
-            archive.warning(MAX_LAG, at(0).now).is_some(),
+            archive.warning(MAX_LAG, at(0).monotonic_now).is_some(),
             warns,
             "{case}"
         );
@@ -131,6 +134,10 @@ fn a_chain_branch_marked_as_abandoned_warns_until_the_same_archive_drops_the_mar
     ] {
         archive.report(at(0), HEAD, report);
         let expected = warns.then_some(BackupWarning::TimelineDisowned { timeline });
-        assert_eq!(archive.warning(MAX_LAG, at(0).now), expected, "{case}");
+        assert_eq!(
+            archive.warning(MAX_LAG, at(0).monotonic_now),
+            expected,
+            "{case}"
+        );
     }
 }

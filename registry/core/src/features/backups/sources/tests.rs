@@ -60,7 +60,7 @@ fn backups_prefer_the_operators_own_node_even_as_leader_to_nodes_of_other_organi
         let mut record = NodeRecord::of_member(&member(i), i.into());
         record.instance_label = None;
         if i == 3 {
-            record.approval = SeatApproval::Approved;
+            record.seat_approval = SeatApproval::Approved;
         }
         state.kernel.nodes.apply_record(record, None);
         beat(&mut state, AT, i, 100);
@@ -96,10 +96,10 @@ fn a_backup_sources_published_url_is_listed_after_its_registered_url_with_the_sa
     assert_eq!(sources::endpoint(&state.kernel, &label), None, "a stranger");
 
     manage(&mut state, 5);
-    let mut managed = state.kernel.fleet.managed()[&label].record.clone();
+    let mut managed = state.kernel.managed_nodes.managed()[&label].record.clone();
     let instance = managed.instance.as_mut().unwrap();
     instance.public_rpc_url = Some("http://127.0.0.1:8550".to_owned());
-    state.kernel.fleet.put(vec![managed], &mut output());
+    state.kernel.managed_nodes.put(vec![managed], &mut output());
     let (_, urls) = sources::endpoint(&state.kernel, &label).unwrap();
     assert_eq!(urls, ["https://node5:8545", "https://127.0.0.1:8550"]);
 }

@@ -114,9 +114,9 @@ impl ChainFault {
         let not_replaced =
             warning("AxolotlNodeNotReplaced").with_delay_s(REPLACEMENT_ALERT_DELAY_S);
         let margin = |voting| QuorumMargin {
-            validators: 4,
-            voting,
-            quorum: 3,
+            validator_count: 4,
+            voting_validator_count: voting,
+            quorum_size: 3,
         };
         let node = |detail: &str| NodeFaultDetail {
             node: NodeId::numbered(3),
@@ -188,17 +188,17 @@ impl fmt::Display for ChainFault {
         match self {
             Self::Halted(halt) => halt.fmt(f),
             Self::QuorumLost(QuorumMargin {
-                validators,
-                voting,
-                quorum,
+                validator_count: validators,
+                voting_validator_count: voting,
+                quorum_size: quorum,
             }) => write!(
                 f,
                 "{voting} of {validators} validators healthy, too few to finalise blocks (quorum {quorum})"
             ),
             Self::MarginUsedUp(QuorumMargin {
-                validators,
-                voting,
-                quorum,
+                validator_count: validators,
+                voting_validator_count: voting,
+                quorum_size: quorum,
             }) => write!(
                 f,
                 "one more failure halts the chain: {voting} of {validators} validators are voting (quorum {quorum})"
@@ -244,17 +244,17 @@ pub(super) fn of_chain(status: &StatusResponse) -> Vec<HealthCondition> {
         .cloned()
         .map(ChainFault::Halted);
     let halted_upgrade = status
-        .upgrade
+        .latest_upgrade
         .as_ref()
         .filter(|upgrade| upgrade.phase == UpgradePhase::Halted)
         .map(|upgrade| ChainFault::UpgradeHalted {
-            why: upgrade.fault.clone().unwrap_or_default(),
+            why: upgrade.rollback_or_halt_reason.clone().unwrap_or_default(),
         });
 
     let mut conditions = Vec::from_iter(halted.iter().chain(&halted_upgrade).map(raise));
     conditions.extend(of_seats(status));
     conditions.extend(of_spares(status));
-    conditions.extend(status.maintenance.iter().map(|reservation| {
+    conditions.extend(status.zone_maintenance.iter().map(|reservation| {
         let mut condition = raise(&ChainFault::Maintenance {
             zone: reservation.zone.clone(),
         });
@@ -269,18 +269,18 @@ pub(super) fn of_chain(status: &StatusResponse) -> Vec<HealthCondition> {
 
 /// Returns the conditions about too few voting validators, or too few nodes to fill the seats.
 fn of_seats(status: &StatusResponse) -> Vec<HealthCondition> {
-    let target = status.target_nodes;
+    let target = status.target_validators;
     let known_margin = QuorumMargin::of(status);
     let margin = known_margin.unwrap_or(QuorumMargin {
-        validators: target,
-        voting: 0,
-        quorum: status.quorum,
+        validator_count: target,
+        voting_validator_count: 0,
+        quorum_size: status.quorum,
     });
 
     // A halt has its own condition, and is not a lost quorum while enough validators vote.
     let is_halted_with_quorum =
         status.healing_readiness.chain_halt.is_some() && margin.has_quorum();
-    if !status.consensus_possible && !is_halted_with_quorum {
+    if !status.is_consensus_possible && !is_halted_with_quorum {
         let is_starting = known_margin.is_none() || status.awaits_heartbeats();
         return vec![raise(&ChainFault::QuorumLost(margin)).quiet_if(is_starting)];
     }
@@ -289,9 +289,10 @@ fn of_seats(status: &StatusResponse) -> Vec<HealthCondition> {
     let excused = planned_absences(status)
         .filter(|node| node.role == Role::Validator)
         .count();
-    let voting = status.nodes.values().filter(|node| node.voting).count();
+    let voting = status.nodes.values().filter(|node| node.is_voting).count();
 
-    let is_margin_used_up = margin.is_used_up() && margin.voting + excused < margin.validators;
+    let is_margin_used_up =
+        margin.is_used_up() && margin.voting_validator_count + excused < margin.validator_count;
     let are_nodes_missing = !has_target_nodes(status, |node| status.is_under_maintenance(node));
     let are_seats_missing = voting + excused < target && !mutant!(SeatsNotCounted);
     let faults = [
@@ -374,7 +375,7 @@ pub(super) fn of_nodes(status: &StatusResponse) -> Vec<HealthCondition> {
 
         for fault in state_fault.iter().chain(&voting_fault) {
             conditions.push(HealthCondition {
-                node: Some(node.id.clone()),
+                affected_node: Some(node.id.clone()),
                 ..raise(fault)
             });
         }

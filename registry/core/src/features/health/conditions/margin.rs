@@ -10,11 +10,14 @@ use serde::Serialize;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct QuorumMargin {
     /// The number of validators in the epoch.
-    pub validators: usize,
+    #[serde(rename = "validators")]
+    pub validator_count: usize,
     /// The number of validators that report in time and whose votes arrive.
-    pub voting: usize,
+    #[serde(rename = "voting")]
+    pub voting_validator_count: usize,
     /// The number of votes that decide a block.
-    pub quorum: usize,
+    #[serde(rename = "quorum")]
+    pub quorum_size: usize,
 }
 
 impl QuorumMargin {
@@ -28,20 +31,20 @@ impl QuorumMargin {
             .clone()
             .filter(|node| node.is_healthy && node.voting_fault.is_none());
         Some(Self {
-            validators: validators.clone().count(),
-            voting: voting.count(),
-            quorum: status.quorum,
+            validator_count: validators.clone().count(),
+            voting_validator_count: voting.count(),
+            quorum_size: status.quorum,
         })
     }
 
     /// Returns whether blocks can be decided.
     pub fn has_quorum(&self) -> bool {
-        self.voting >= self.quorum
+        self.voting_validator_count >= self.quorum_size
     }
 
     /// Returns whether the next failure halts a chain that has enough validators to tolerate one.
     pub fn is_used_up(&self) -> bool {
-        self.voting == self.quorum && self.validators > self.quorum
+        self.voting_validator_count == self.quorum_size && self.validator_count > self.quorum_size
     }
 }
 
@@ -68,7 +71,7 @@ pub fn has_target_nodes(status: &StatusResponse, is_excused: impl Fn(&NodeId) ->
 
     let validators = count_with_role(&[Role::Validator]);
     let candidates = count_with_role(&[Role::Learner, Role::Standby]);
-    validators + candidates.saturating_sub(status.spares.desired_count) >= status.target_nodes
+    validators + candidates.saturating_sub(status.spares.desired_count) >= status.target_validators
 }
 
 #[cfg(test)]
@@ -87,9 +90,9 @@ mod tests {
         ];
         for ((validators, voting, quorum), has_quorum, is_used_up) in table {
             let margin = QuorumMargin {
-                validators,
-                voting,
-                quorum,
+                validator_count: validators,
+                voting_validator_count: voting,
+                quorum_size: quorum,
             };
             let found = (margin.has_quorum(), margin.is_used_up());
             assert_eq!(found, (has_quorum, is_used_up), "{margin:?}");

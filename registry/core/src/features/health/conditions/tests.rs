@@ -42,7 +42,7 @@ fn too_few_validators_fail_the_strict_check_even_if_all_nodes_are_healthy() {
     let mut status = status();
     status.quorum = 2;
     for node in status.nodes.values_mut().skip(2) {
-        (node.role, node.voting) = (Role::Standby, false);
+        (node.role, node.is_voting) = (Role::Standby, false);
     }
     assert!(failed(&status, StatusCheckStrictness::Check).is_empty());
     assert_eq!(
@@ -54,7 +54,7 @@ fn too_few_validators_fail_the_strict_check_even_if_all_nodes_are_healthy() {
 #[test]
 fn a_halt_with_healthy_validators_is_reported_as_a_halt_and_not_as_a_lost_quorum() {
     let mut status = status();
-    status.consensus_possible = false;
+    status.is_consensus_possible = false;
     status.healing_readiness.chain_halt = Some(Box::new(ChainHalt {
         last_block_height: Height(9),
         seconds_without_block: 20,
@@ -66,7 +66,7 @@ fn a_halt_with_healthy_validators_is_reported_as_a_halt_and_not_as_a_lost_quorum
 #[test]
 fn a_halted_upgrade_alerts() {
     let mut status = status();
-    status.upgrade = serde_json::from_value(
+    status.latest_upgrade = serde_json::from_value(
         json!({"release": "r", "phase": "halted", "upgraded": 1, "nodes": 4}),
     )
     .unwrap();

@@ -115,7 +115,7 @@ fn a_zone_with_a_registry_replica_is_not_reported_as_down() {
     on_halting_site(&[1, 1, 2, 3], |site| {
         let replicas = vec![ReplicaStatus {
             url: "https://m3:9443".to_owned(),
-            active: true,
+            is_active: true,
         }];
         let control = ControlPlane {
             replicas,

@@ -140,7 +140,7 @@ fn the_zone_loss_forecast_locates_registry_replicas_and_etcd_members_by_host_nam
                 .iter()
                 .map(|machine| ReplicaStatus {
                     url: url(machine),
-                    active: false,
+                    is_active: false,
                 })
                 .collect(),
             etcd_members: store.iter().map(member).collect(),
@@ -227,7 +227,7 @@ fn a_manually_started_standby_replaces_a_validator_on_the_machine_with_the_most_
         let mut site = Site::start(
             &mut disk,
             ClusterRules {
-                spare_nodes,
+                spare_node_count: spare_nodes,
                 ..ClusterRules::for_validators(4)
             },
             &[1, 2, 3, 1, 4],

@@ -78,7 +78,7 @@ fn a_departing_node_runs_until_a_validator_has_copied_its_transaction_pool() {
 fn a_departing_node_causes_a_warning_only_if_no_other_node_holds_its_historical_state() {
     let held = |(first, oldest)| StateHistoryReport {
         initial_state_height: Height(first),
-        oldest_readable_state: Height(oldest),
+        oldest_readable_state_height: Height(oldest),
     };
     for (own, fourth, expected) in [
         ((0, 0), Some((0, 0)), None),

@@ -44,7 +44,7 @@ impl Network {
     pub(super) fn replaced() -> Self {
         let mut network = Self::new(0);
         for beat in &mut network.beats {
-            (beat.oldest_block, beat.configured_oldest_block) = (Height(61), Some(Height(1)));
+            (beat.oldest_held_block, beat.configured_oldest_block) = (Height(61), Some(Height(1)));
             beat.block_retention = Some(BlockRetentionReport::default());
         }
         network.round(&ALL);
@@ -63,21 +63,21 @@ impl Network {
         let data = |number: &u64| {
             let mut data = KeptData {
                 node: NodeId::numbered(*number),
-                voted: true,
-                conflict: false,
-                head: Height(70),
-                oldest: Height(0),
-                removed_ms: *number,
-                key_destroyed: true,
-                release: Release::None,
-                archive: false,
-                ordered: None,
-                disk: None,
+                was_validator: true,
+                contradicts_authority_record: false,
+                head_height: Height(70),
+                oldest_held_height: Height(0),
+                removed_at_unix_ms: *number,
+                is_key_destroyed: true,
+                operator_release_state: Release::None,
+                was_archive_node: false,
+                ordered_step: None,
+                file_system_id: None,
             };
             change(&mut data);
             data
         };
-        self.state.retention = DataRetention::restored(
+        self.state.removed_node_data_retention = DataRetention::restored(
             numbers.iter().map(data),
             self.state.kernel.rules.replaced_validator_data_ttl,
             0,
@@ -92,7 +92,7 @@ impl Network {
             offered_blocks: Some(holds.clone()),
         };
         let work = offer(&mut self.state, offered, true, self.now).unwrap();
-        !work.missing_blocks.intersection(holds).is_empty()
+        !work.blocks_no_node_holds.intersection(holds).is_empty()
     }
 
     pub(super) fn readers(&mut self) -> Vec<NodeId> {
@@ -117,7 +117,7 @@ impl Network {
 
     fn report_disks(&mut self, disk_id: u32, free_mib: u64) {
         for beat in &mut self.beats {
-            beat.resources = Some(NodeResourceUsage {
+            beat.resource_usage = Some(NodeResourceUsage {
                 cpu_percent: 0,
                 memory_bytes: 0,
                 disk_free_bytes: free_mib << 20,
@@ -136,7 +136,7 @@ impl Network {
 fn blocks_that_no_running_node_holds_are_reported_missing_with_the_offline_node_that_has_them() {
     let mut network = Network::replaced();
     assert_eq!(network.copies(), [missing(blocks(1, 60), &[])]);
-    network.beats[4].oldest_block = Height(1);
+    network.beats[4].oldest_held_block = Height(1);
     network.round(&ALL);
     assert_eq!(
         network.copies(),
@@ -151,7 +151,7 @@ fn blocks_that_no_running_node_holds_are_reported_missing_with_the_offline_node_
 fn blocks_count_as_missing_unless_a_trusted_node_holds_them_intact() {
     let changes: [(Change, BlockRanges); 4] = [
         (
-            |network| network.record(5).approval = SeatApproval::Undecided,
+            |network| network.record(5).seat_approval = SeatApproval::Undecided,
             blocks(1, 60),
         ),
         (
@@ -159,7 +159,7 @@ fn blocks_count_as_missing_unless_a_trusted_node_holds_them_intact() {
             blocks(1, 60),
         ),
         (
-            |network| network.beats[4].unfit_reason = Some(Notice::new(UNFIT_CONFLICT, "")),
+            |network| network.beats[4].unfit_to_vote_reason = Some(Notice::new(UNFIT_CONFLICT, "")),
             blocks(1, 60),
         ),
         (
@@ -169,7 +169,7 @@ fn blocks_count_as_missing_unless_a_trusted_node_holds_them_intact() {
     ];
     for (index, (change, expected)) in changes.into_iter().enumerate() {
         let mut network = Network::replaced();
-        network.beats[4].oldest_block = Height(1);
+        network.beats[4].oldest_held_block = Height(1);
         change(&mut network);
         network.round(&ALL);
         let [HistoryWarning::HistoryMissing { blocks, .. }] = &network.copies()[..] else {
@@ -199,9 +199,9 @@ fn a_damage_report_or_configured_pruning_causes_no_missing_history_warning() {
 #[test]
 fn a_single_copy_is_a_condition_only_while_no_backfill_progresses() {
     let mut network = Network::replaced();
-    network.beats[0].oldest_block = Height(1);
+    network.beats[0].oldest_held_block = Height(1);
     for oldest in (50..60).rev() {
-        network.beats[1].oldest_block = Height(oldest);
+        network.beats[1].oldest_held_block = Height(oldest);
         network.wait(120);
         assert_eq!(network.copies(), []);
     }
@@ -212,7 +212,7 @@ fn a_single_copy_is_a_condition_only_while_no_backfill_progresses() {
         nodes: labels(&[2, 3, 4]),
     };
     assert_eq!(network.copies(), [low]);
-    network.beats[1].oldest_block = Height(1);
+    network.beats[1].oldest_held_block = Height(1);
     network.wait(600);
     assert_eq!(network.copies(), []);
 }
@@ -245,7 +245,7 @@ fn data_of_removed_nodes_is_probed_in_turn_and_served_until_a_node_has_the_missi
             .filter_map(|offer| offer.data_source_node.clone()),
     );
     assert_eq!(offered, labels(&[13]));
-    network.beats[2].oldest_block = Height(1);
+    network.beats[2].oldest_held_block = Height(1);
     network.wait(10);
     assert_eq!((network.readers(), network.copies()), (vec![], vec![]));
     assert!(!network.read(13, &blocks(20, 70)));
@@ -299,7 +299,7 @@ fn an_accepted_block_loss_is_stored_covers_only_missing_blocks_and_ends_when_the
     let mut network = Network::replaced();
     let mut out = EffectCollector::new(
         ClockReadings {
-            now: network.now,
+            monotonic_now: network.now,
             wall_ms: 0,
         },
         1,
@@ -317,7 +317,7 @@ fn an_accepted_block_loss_is_stored_covers_only_missing_blocks_and_ends_when_the
     assert_eq!(network.stored.accepted_block_loss.blocks, blocks(1, 60));
     assert_eq!(network.copies(), []);
 
-    network.keep(&[11], |data| data.release = Release::Time);
+    network.keep(&[11], |data| data.operator_release_state = Release::Time);
     assert_eq!(
         (network.readers(), network.erased()),
         (labels(&[11]), vec![]),
@@ -326,10 +326,10 @@ fn an_accepted_block_loss_is_stored_covers_only_missing_blocks_and_ends_when_the
     network.read(11, &blocks(65, 70));
     assert_eq!(network.erased(), labels(&[11]));
 
-    network.beats[0].oldest_block = Height(31);
+    network.beats[0].oldest_held_block = Height(31);
     network.wait(10);
     assert_eq!(network.stored.accepted_block_loss.blocks, blocks(1, 30));
-    network.beats[0].oldest_block = Height(61);
+    network.beats[0].oldest_held_block = Height(61);
     network.keep(&[], |_| {});
     network.wait(10);
     assert_eq!(network.copies(), [missing(blocks(31, 60), &[])]);
@@ -339,7 +339,7 @@ fn an_accepted_block_loss_is_stored_covers_only_missing_blocks_and_ends_when_the
 fn unneeded_data_of_removed_nodes_is_erased_one_by_one_when_its_disk_has_no_room_for_a_node() {
     let mut network = Network::replaced();
     network.keep(&[11, 12], |data| {
-        (data.oldest, data.disk) = (Height(61), Some(7));
+        (data.oldest_held_height, data.file_system_id) = (Height(61), Some(7));
     });
     for (disk, free_mib, erased) in [
         (7, 4_000, vec![]),
@@ -351,14 +351,14 @@ fn unneeded_data_of_removed_nodes_is_erased_one_by_one_when_its_disk_has_no_room
     }
     let mut out = EffectCollector::new(
         ClockReadings {
-            now: network.now,
+            monotonic_now: network.now,
             wall_ms: 0,
         },
         1,
     );
     network
         .state
-        .retention
+        .removed_node_data_retention
         .erased(&NodeId::numbered(11), &mut out);
     assert_eq!(network.erased(), [], "the figures are from before");
     network.report_disks(7, 2_559);
@@ -368,7 +368,7 @@ fn unneeded_data_of_removed_nodes_is_erased_one_by_one_when_its_disk_has_no_room
 #[test]
 fn a_removed_nodes_data_is_erased_to_make_room_for_a_replacement_unless_it_is_the_last_copy() {
     let mut network = Network::replaced();
-    network.keep(&[11], |data| data.disk = Some(7));
+    network.keep(&[11], |data| data.file_system_id = Some(7));
     network.report_disks(7, 100);
     let lose_quorum = |network: &mut Network| {
         for _ in 0..12 {
@@ -377,16 +377,16 @@ fn a_removed_nodes_data_is_erased_to_make_room_for_a_replacement_unless_it_is_th
     };
     lose_quorum(&mut network);
     assert_eq!(network.erased(), [], "it has the last copy");
-    network.beats[0].oldest_block = Height(1);
+    network.beats[0].oldest_held_block = Height(1);
     network.wait(10);
     assert_eq!(network.erased(), [], "no seat is vacant");
     lose_quorum(&mut network);
     assert_eq!(network.erased(), labels(&[11]));
     network.keep(&[11], |data| {
-        (data.disk, data.key_destroyed) = (Some(7), false);
+        (data.file_system_id, data.is_key_destroyed) = (Some(7), false);
     });
     assert_eq!(network.erased(), [], "it may be a survivor");
-    network.keep(&[11], |data| data.disk = Some(7));
+    network.keep(&[11], |data| data.file_system_id = Some(7));
     network.beats[0].damaged_block_ranges = blocks(5, 5);
     lose_quorum(&mut network);
     assert_eq!(network.erased(), [], "it has the last receipts of a block");

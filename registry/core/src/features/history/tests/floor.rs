@@ -42,8 +42,8 @@ impl Network {
         let beat = &mut self.beats[node - 1];
         beat.block_retention = None;
         beat.height = Height(head);
-        beat.oldest_block = Height(head.saturating_sub(kept).max(1));
-        beat.configured_oldest_block = Some(beat.oldest_block);
+        beat.oldest_held_block = Height(head.saturating_sub(kept).max(1));
+        beat.configured_oldest_block = Some(beat.oldest_held_block);
     }
 
     /// Lets the validators report this head.
@@ -56,7 +56,7 @@ impl Network {
 
     fn output(&self) -> EffectCollector {
         let at = ClockReadings {
-            now: self.now,
+            monotonic_now: self.now,
             wall_ms: 0,
         };
         EffectCollector::new(at, 1)
@@ -106,8 +106,8 @@ impl Network {
                 timestamp: 0,
                 was_head_of_source_node: true,
             }),
-            oldest_block: Some(Height(oldest)),
-            failure: Some("the packs are in cold storage".to_owned()),
+            oldest_archived_block: Some(Height(oldest)),
+            current_error: Some("the packs are in cold storage".to_owned()),
             ..ArchiverReport::default()
         };
         let at = self.output().input_time;
@@ -158,7 +158,7 @@ fn only_an_operators_decision_raises_the_oldest_height_that_the_cluster_must_kee
     let changes: [(Change, bool); 5] = [
         (|network| network.leave(5, DepartureKind::Drain), false),
         (
-            |network| network.record(5).approval = SeatApproval::Revoked,
+            |network| network.record(5).seat_approval = SeatApproval::Revoked,
             false,
         ),
         (|network| network.leave(5, DepartureKind::Delete), true),
@@ -183,7 +183,10 @@ fn only_an_operators_decision_raises_the_oldest_height_that_the_cluster_must_kee
         let floor = floor::shown(&network.state).unwrap().at(Height(9_001));
         if is_raised {
             assert_eq!(network.copies(), [], "{index}");
-            assert!(floor >= network.beats[0].oldest_block, "{index}: {floor}");
+            assert!(
+                floor >= network.beats[0].oldest_held_block,
+                "{index}: {floor}"
+            );
         } else {
             assert_eq!(network.missing(), blocks(1, 8_000), "{index}");
             assert_eq!(floor, Height(1), "{index}");
@@ -225,7 +228,7 @@ fn if_all_nodes_prune_no_blocks_are_reported_missing_and_writes_to_the_registry_
 fn a_store_without_a_retention_requirement_derives_it_from_its_node_records() {
     let mut network = Network::mixed(None);
     let record = NodeRecord {
-        keeps_all_blocks: true,
+        is_designated_full_history_node: true,
         ..network.record(5).clone()
     };
     network.stored.nodes.insert(record.label.clone(), record);
@@ -247,7 +250,10 @@ fn a_chain_restart_keeps_retention_requirements_only_of_non_pruning_nodes_among_
     };
 
     let full_node = [(key(5).public(), Depth::All)];
-    assert_eq!(after_restart(Network::mixed(None)).depths, full_node.into());
+    assert_eq!(
+        after_restart(Network::mixed(None)).history_depth_by_node,
+        full_node.into()
+    );
     for alike in [Network::mixed(Some(2_000)), Network::replaced()] {
         assert_eq!(after_restart(alike), StoredFloor::default());
     }

@@ -41,7 +41,14 @@ fn shown(
 ) -> TimeSeriesResponse {
     let now = time_of(samples.chain_series.newest());
     let wall_ms = START_MS + now.as_millis() as u64;
-    samples.shown(ClockReadings { now, wall_ms }, range, wanted)
+    samples.shown(
+        ClockReadings {
+            monotonic_now: now,
+            wall_ms,
+        },
+        range,
+        wanted,
+    )
 }
 
 fn labels(numbers: Range<u64>) -> Vec<NodeId> {
@@ -59,7 +66,7 @@ fn rates_are_the_median_of_the_validators_and_ignore_restarts() {
                 committed_transactions: 5_000 * sample,
                 longest_wait_for_block_ms: None,
             });
-            beat.incarnation += u64::from(sample == 3);
+            beat.node_start_count += u64::from(sample == 3);
         }
         beats[0].height.0 = 1_000_000 * sample;
         take(&mut samples, sample, &beats, 3);
@@ -93,7 +100,7 @@ fn a_day_of_samples_is_kept_with_its_peaks_and_gaps() {
         let mut beats = [beat(1), beat(2)];
         let is_peak = sample == last - 3;
         beats[0].tx_pool_size = if is_peak { 900 } else { 1 };
-        beats[0].resources.as_mut().unwrap().cpu_percent = if is_peak { 310 } else { 10 };
+        beats[0].resource_usage.as_mut().unwrap().cpu_percent = if is_peak { 310 } else { 10 };
         // The second node departs in the first five minutes.
         let running = if sample < 20 { 2 } else { 1 };
         take(

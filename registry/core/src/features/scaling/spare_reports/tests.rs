@@ -26,9 +26,9 @@ const SECOND: Now = Duration::from_secs(1);
 /// Four validators and the spare node5, which is ready at [`AT`].
 fn with_spare(runs_nodes: bool) -> Cluster {
     let mut state = state(4);
-    state.kernel.rules.spare_nodes = 1;
+    state.kernel.rules.spare_node_count = 1;
     if runs_nodes {
-        state.kernel.fleet.enable_runtime();
+        state.kernel.managed_nodes.enable_runtime();
     }
     for number in 1..=5 {
         manage(&mut state, number);
@@ -97,9 +97,12 @@ fn a_stalled_spare_is_replaced() {
         why,
     };
     assert_eq!(planning::plan(&mut state, now, None).actions, [removal]);
-    state.kernel.fleet.update(&label, &mut output(), |record| {
-        record.removal_reason = Some(why);
-    });
+    state
+        .kernel
+        .managed_nodes
+        .update(&label, &mut output(), |record| {
+            record.removal_reason = Some(why);
+        });
     let why = SpawnReason::Spares {
         current_spares: 0,
         target_spares: 1,
@@ -111,13 +114,16 @@ fn a_stalled_spare_is_replaced() {
 #[test]
 fn a_spare_that_waits_for_its_start_has_not_stalled() {
     let mut state = state(4);
-    state.kernel.rules.spare_nodes = 1;
-    state.kernel.fleet.enable_runtime();
+    state.kernel.rules.spare_node_count = 1;
+    state.kernel.managed_nodes.enable_runtime();
     for number in 1..=4 {
         manage(&mut state, number);
     }
     let inherited = StoredManagedNode::new(5, InstanceOrigin::Registry);
-    state.kernel.fleet.put(vec![inherited], &mut output());
+    state
+        .kernel
+        .managed_nodes
+        .put(vec![inherited], &mut output());
     for second in [0, 10, 20, 30, 40] {
         let plan = pass(&mut state, AT + second * SECOND, 100, None);
         let start = PlanAction::Start(NodeId::numbered(5));
@@ -134,7 +140,7 @@ fn a_stalled_spare_that_advances_before_its_removal_is_kept() {
     assert!(
         state
             .kernel
-            .feature_requests
+            .planner_requests_from_features
             .stalled_spares
             .contains(&NodeId::numbered(5))
     );
@@ -177,7 +183,7 @@ fn the_number_of_spare_nodes_is_limited_to_leave_room_for_one_more_node_on_a_sha
         // One validator is an archive, and one still fetches the older blocks.
         for (i, data_bytes) in (1..).zip([900, 100, 10, 100]) {
             beat_of(&mut state, AT + SECOND, i, &[], |beat| {
-                beat.resources = Some(NodeResourceUsage {
+                beat.resource_usage = Some(NodeResourceUsage {
                     cpu_percent: 0,
                     memory_bytes: 0,
                     disk_free_bytes: free,
@@ -208,7 +214,7 @@ fn a_syncing_spare_node_is_reported_as_missing_only_if_nodes_are_started_manuall
         };
         let expected = (!managed).then(|| missing(1));
         assert_eq!(warnings::spare_warning(&state.kernel, now), expected);
-        state.kernel.rules.spare_nodes = 2;
+        state.kernel.rules.spare_node_count = 2;
         assert_eq!(
             warnings::spare_warning(&state.kernel, now),
             Some(missing(2))

@@ -30,7 +30,7 @@ use crate::{
 
 /// Lets a world bring about this many spares.
 fn with_spares(mut world: World, spares: usize) -> World {
-    world.rules.spare_nodes = spares;
+    world.rules.spare_node_count = spares;
     wait(&mut world, 100);
     assert_eq!((world.spawned, ready(&world).len()), (spares, spares));
     world
@@ -43,7 +43,7 @@ fn wait(world: &mut World, steps: u8) {
 /// Returns the numbers of the nodes that could take a seat.
 fn ready(world: &World) -> BTreeSet<u64> {
     let candidates = world.observe().observed_cluster.candidates.into_iter();
-    let ready = candidates.filter(|candidate| candidate.stage == CandidateStage::Ready);
+    let ready = candidates.filter(|candidate| candidate.readiness_stage == CandidateStage::Ready);
     ready.map(|candidate| candidate.node_number).collect()
 }
 
@@ -62,7 +62,7 @@ fn spawn(have: usize, wanted: usize) -> PlanAction {
 fn upgrade_of(numbers: &[u64]) -> Option<Rollout> {
     Some(Rollout {
         nodes_to_revive: Vec::new(),
-        is_revival_unproven: false,
+        awaits_block_after_revival: false,
         failed_revived_node: None,
         phase: UpgradePhase::Upgrading,
         may_stop_chain: false,
@@ -115,7 +115,7 @@ fn scaling_up_promotes_a_spare_node_and_the_configured_number_of_spares_is_maint
     happen(&mut world, &Event::Scale(3)).unwrap();
     wait(&mut world, 100);
     assert_eq!((world.set.len(), world.nodes.len()), (3, 4));
-    world.rules.spare_nodes = 0;
+    world.rules.spare_node_count = 0;
     wait(&mut world, 100);
     assert_eq!((world.spawned, world.nodes.len()), (2, 3));
 }
@@ -124,7 +124,7 @@ fn scaling_up_promotes_a_spare_node_and_the_configured_number_of_spares_is_maint
 fn spare_nodes_are_added_only_as_far_as_disk_space_node_limits_and_pauses_allow() {
     type Obstacle = fn(&mut PlanInput);
     let mut world = World::new(4, 4, false);
-    world.rules.spare_nodes = 2;
+    world.rules.spare_node_count = 2;
     let table: [(&str, Obstacle, usize); 9] = [
         ("nothing", |_| {}, 2),
         (
@@ -139,7 +139,7 @@ fn spare_nodes_are_added_only_as_far_as_disk_space_node_limits_and_pauses_allow(
         ),
         (
             "another node",
-            |o| o.observed_cluster.living_node_count += 1,
+            |o| o.observed_cluster.living_non_observer_count += 1,
             1,
         ),
         (
@@ -236,8 +236,8 @@ fn a_ready_spare_is_upgraded_first_and_a_syncing_one_last() {
     ];
     for (stage, others, next) in table {
         let mut observed = world.observe();
-        observed.observed_cluster.candidates[0].stage = stage.clone();
-        observed.rollout = upgrade_of(others);
+        observed.observed_cluster.candidates[0].readiness_stage = stage.clone();
+        observed.upgrade_rollout = upgrade_of(others);
         let restart = |number| PlanAction::Upgrade(UpgradeStep::Restart(NodeId::numbered(number)));
         let expected = Vec::from_iter(next.map(restart));
         assert_eq!(actions(&world, &observed), expected, "{stage:?}");
@@ -254,7 +254,7 @@ fn spare_nodes_are_spread_over_zones_and_stay_spread_when_a_surplus_one_is_remov
     };
     assert_eq!(held(&world), 3);
     world.nodes.get_mut(&6).unwrap().zone = world.nodes[&5].zone.clone();
-    world.rules.spare_nodes = 2;
+    world.rules.spare_node_count = 2;
     wait(&mut world, 100);
     assert_eq!((ready(&world), held(&world)), ([5, 7].into(), 2));
 }
@@ -303,13 +303,13 @@ fn a_voting_validator_is_moved_to_another_zone_only_while_the_cluster_is_stable(
         ("an upgrade", |o| o.spare_limits.is_upgrading = true, None),
         (
             "no spares are kept",
-            |o| o.observed_cluster.rules.spare_nodes = 0,
+            |o| o.observed_cluster.rules.spare_node_count = 0,
             None,
         ),
         (
             "the spare lags",
             |o| {
-                o.observed_cluster.candidates[0].stage =
+                o.observed_cluster.candidates[0].readiness_stage =
                     CandidateStage::NotReady(NodeStateReason::Behind);
             },
             None,

@@ -94,15 +94,15 @@ fn key(node: u64) -> PublicKey {
 fn settings(n: u64) -> CoreSettings {
     CoreSettings {
         rules: ClusterRules::for_validators(n as usize),
-        genesis: GenesisTemplate::development(&ConsensusTiming::default()),
-        authority: KeyPair::from_seed(&[99; 32]).into(),
-        appointment: None,
+        genesis_template: GenesisTemplate::development(&ConsensusTiming::default()),
+        authority_signer: KeyPair::from_seed(&[99; 32]).into(),
+        authority_appointment: None,
     }
 }
 
 fn open(stored: &mut StoreContents, n: u64, number: u8) -> RegistryCore {
     let at = ClockReadings {
-        now: Now::ZERO,
+        monotonic_now: Now::ZERO,
         wall_ms: 1_000_000 * u64::from(number),
     };
     let opened =
@@ -157,7 +157,7 @@ impl Network {
         input: impl FnOnce(&mut RegistryCore, ClockReadings) -> InputOutcome<T>,
     ) -> T {
         let at = ClockReadings {
-            now: self.clock - self.started,
+            monotonic_now: self.clock - self.started,
             wall_ms: 1_000_000 + self.clock.as_millis() as u64,
         };
         let outcome = input(&mut self.core, at);
@@ -217,10 +217,10 @@ impl Network {
 
     pub(super) fn upgrade(&mut self, release: &str, allow_stop: bool) -> Result<String, CallError> {
         let request = UpgradeRequest {
-            release: release.to_owned(),
+            target_program_or_image: release.to_owned(),
             max_unavailable: 1,
             allow_chain_halt: allow_stop,
-            node_timeout_s: TIMEOUT_S,
+            node_must_vote_within_s: TIMEOUT_S,
         };
         let release = release.to_owned();
         let answer = self.input(|core, at| core.admin().upgrade(at, &request, release));
@@ -310,7 +310,7 @@ impl Network {
         self.epoch = epoch;
         self.run(20, |network| {
             let chain = network.core.state().membership.chain().unwrap();
-            chain.validators.epoch() == epoch
+            chain.validators_in_force.epoch() == epoch
         });
     }
 
@@ -374,14 +374,14 @@ impl Network {
         let release = process.release.as_deref();
         let protocol = if release == Some("foreign") { 9 } else { 1 };
         let request = RegisterRequest {
-            node_id: Some(NodeId::numbered(node)),
+            requested_node_id: Some(NodeId::numbered(node)),
             wants_first_genesis_seat: node == 1,
             role: Role::Validator,
             volume_id: VolumeId([number; 16]),
-            incarnation: process.instance.spawn_attempt,
-            process_id: ProcessId([process.instance.spawn_attempt as u8; 16]),
+            node_start_count: process.instance.spawn_attempt,
+            random_run_id: ProcessId([process.instance.spawn_attempt as u8; 16]),
             genesis_hash: None,
-            epoch: None,
+            next_block_epoch: None,
             p2p_addresses: vec![format!("/dns4/node{node}/tcp/50051")],
             http_url: format!("http://node{node}:8080"),
             rpc_url: format!("http://node{node}:8545"),
@@ -392,7 +392,7 @@ impl Network {
                 oldest_protocol: protocol,
                 newest_protocol: protocol,
                 supports_owners: true,
-                data_format: if release == Some("converts") { 2 } else { 1 },
+                data_format_version: if release == Some("converts") { 2 } else { 1 },
                 newest_fork: match release {
                     Some("good") => NEXT_FORK,
                     _ => Fork::OSAKA,
@@ -426,15 +426,15 @@ impl Network {
         self.counter += 1;
         let beat = Heartbeat {
             node_id: NodeId::numbered(node),
-            incarnation: process.instance.spawn_attempt,
+            node_start_count: process.instance.spawn_attempt,
             sequence_number: self.counter,
             height,
-            oldest_block: Height(1),
+            oldest_held_block: Height(1),
             epoch: if self.slow == Some(node) { Epoch(0) } else { self.epoch },
             epoch_record_hash: None,
-            leader: Some(key(1)),
+            head_block_builder: Some(key(1)),
             tx_pool_size: 0,
-            tx_pool_queued: 0,
+            nonce_gapped_tx_count: 0,
             base_fee: None,
             head_certificate: None,
             head_timestamp: None,
@@ -453,16 +453,16 @@ impl Network {
             block_retention: None,
             peer_count: 3,
             reachable_peers: Vec::new(),
-            syncing: false,
+            is_syncing: false,
             catch_up_progress: None,
-            resources: self.free_bytes.map(|free| {
+            resource_usage: self.free_bytes.map(|free| {
 let found = serde_json::json!({ "cpu_percent": 0, "memory_bytes": 0, "disk_free_bytes": free, "disk_total_bytes": 1_u64 << 34 });
 serde_json::from_value(found).unwrap()
 }),
             last_commit_age_ms: Some(0),
             commit_stats: None,
-            voting: self.votes(node),
-            unfit_reason: None,
+            is_voting: self.votes(node),
+            unfit_to_vote_reason: None,
             sealed_epoch: None,
             received_votes: others.map(report).collect(),
             block_proposal_faults: Vec::new(),
@@ -489,7 +489,7 @@ serde_json::from_value(found).unwrap()
                 let nodes = self.processes.keys().copied();
                 let left = nodes.filter(|other| *other != node && self.votes(*other));
                 let chain = self.core.state().membership.chain().unwrap();
-                let bears = left.count() >= chain.validators.quorum();
+                let bears = left.count() >= chain.validators_in_force.quorum();
                 let may_stop = self.n < 4 || !self.votes(node);
                 assert!(may_stop || bears, "node{node} is stopped");
                 self.away.insert(node);

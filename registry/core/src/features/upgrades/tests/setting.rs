@@ -77,5 +77,12 @@ fn a_configured_release_waits_for_an_unfinished_upgrade_and_does_not_resume_a_pa
     network.change(UpgradeDecision::Resume).unwrap();
     run_to(&mut network, UpgradePhase::Completed);
     network.declare("crashes", true);
-    assert_eq!(network.status().upgrade.unwrap().release, "crashes");
+    assert_eq!(
+        network
+            .status()
+            .latest_upgrade
+            .unwrap()
+            .target_program_or_image,
+        "crashes"
+    );
 }

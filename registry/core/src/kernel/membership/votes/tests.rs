@@ -37,9 +37,9 @@ fn set(n: u8, rule: QuorumRule) -> ValidatorSet {
                 volume_id: VolumeId([i; 16]),
             })
             .collect(),
-        base_height: Height(0),
+        starts_after_height: Height(0),
         expiry_height: None,
-        handover: None,
+        lost_epoch_handover: None,
         ownership: None,
     };
     ValidatorSet::new(&chain, &record, rule)

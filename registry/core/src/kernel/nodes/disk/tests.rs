@@ -34,7 +34,7 @@ impl Disk {
             },
             context: DiskForecastContext {
                 forecast_window: 6 * HOUR,
-                data_limit_bytes: None,
+                node_data_limit_bytes: None,
                 has_bulk_fetching_node: false,
                 other_nodes_bytes_per_day: None,
             },
@@ -146,7 +146,7 @@ fn recurring_large_steps_count_as_growth() {
 fn the_forecast_is_the_earlier_of_a_full_disk_and_reaching_the_data_limit() {
     for (neighbours, days) in [(0, 25), (4, 10)] {
         let mut disk = Disk::new();
-        disk.context.data_limit_bytes = Some(56 * GB);
+        disk.context.node_data_limit_bytes = Some(56 * GB);
         disk.run(HOUR, |disk| {
             disk.write(STEP);
             disk.resources.disk_free_bytes -= neighbours * STEP;

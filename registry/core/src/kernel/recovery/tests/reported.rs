@@ -105,7 +105,7 @@ fn the_registry_does_not_store_a_reported_record_that_is_padded_with_junk_approv
     );
     record.approvals = vec![junk; 50_000];
     let forged = SignedRecord {
-        signature: junk.signature,
+        authority_signature: junk.signature,
         ..record.clone()
     };
     for (reporter, record, holds_up) in

@@ -131,7 +131,7 @@ fn a_returning_quorum_cancels_a_recovery_and_a_new_epoch_lets_stopped_voters_vot
             .memory
             .ballot_state
             .current_attempt
-            .is_some_and(|i| i.has_ordered_seal)
+            .is_some_and(|i| i.has_ordered_validators_to_seal)
     }));
     for seed in [5, 6, 7, 8] {
         world.turn(seed, false);
@@ -196,7 +196,7 @@ fn validators_refuse_a_registry_on_an_outdated_store_so_it_starts_no_recovery() 
     let shown = world.registry.status().expect("it says why");
     assert_eq!(shown.summary.code, "refused");
     let word = RecoverRequest {
-        take_over: true,
+        take_over_from_other_registry: true,
         ..RecoverRequest::default()
     };
     let refused = world.recover(&word);
@@ -217,8 +217,8 @@ fn accepting_data_loss_is_refused_unless_too_few_validators_survive() {
     let word = |epoch| RecoverRequest {
         epoch_in_force: Epoch(epoch),
         accept_data_loss: true,
-        take_over: false,
-        approvals: Vec::new(),
+        take_over_from_other_registry: false,
+        data_loss_approvals: Vec::new(),
     };
     let mut world = lost(4, 2);
     world.tick();
@@ -269,9 +269,9 @@ fn a_recovery_finalises_the_block_that_a_survivor_locked_in_the_latest_round() {
     world.lock(2, 1, late);
     assert!(world.until(120, |world| world.in_force > Epoch(0)));
     let record = &world.records[&Epoch(1)].record;
-    let handover = record.handover.as_ref().unwrap();
+    let handover = record.lost_epoch_handover.as_ref().unwrap();
     assert_eq!(
-        (record.base_height, handover.base_block_hash),
+        (record.starts_after_height, handover.base_block_hash),
         (Height(1), late)
     );
     assert!(handover.finalizes_locked_base_block);
@@ -326,7 +326,7 @@ fn the_lease_lets_a_restarted_registry_recover_the_chain_and_exposes_an_older_st
     let (set, copy) = (world.set(), world.memory.clone());
     // A quorum has met this start.
     let mut named = world.registry.read_lease(Some(&set), None);
-    assert_eq!(named.map(|ballot| ballot.attempt), Some(0));
+    assert_eq!(named.map(|ballot| ballot.attempt_number), Some(0));
     // It is lost with the two validators, and the next one meets the two others.
     world.restart(9);
     let recovers = (0..120).any(|_| {
@@ -343,11 +343,11 @@ fn the_lease_lets_a_restarted_registry_recover_the_chain_and_exposes_an_older_st
 #[test]
 fn the_status_warns_of_a_newer_store_if_the_lease_names_an_unknown_recovery_attempt() {
     let unknown = Some(Ballot {
-        registry_start: RegistryStart {
+        opening_registry_run: RegistryStart {
             start_number: 9,
             id: StartId([9; 16]),
         },
-        attempt: 0,
+        attempt_number: 0,
     });
     let mut world = World::new(4);
     let set = world.set();
@@ -356,7 +356,7 @@ fn the_status_warns_of_a_newer_store_if_the_lease_names_an_unknown_recovery_atte
     let shown = world.registry.status().expect("it says so");
     assert_eq!(shown.summary.code, "newer_store");
     let word = RecoverRequest {
-        take_over: true,
+        take_over_from_other_registry: true,
         ..RecoverRequest::default()
     };
     assert_eq!(world.recover(&word), Ok(()));
@@ -384,7 +384,7 @@ fn the_status_reports_that_nobody_answers_when_all_validators_are_lost() {
 #[test]
 fn a_registry_that_takes_over_reuses_the_recovery_draft_that_the_lost_one_left_on_the_nodes() {
     let word = RecoverRequest {
-        take_over: true,
+        take_over_from_other_registry: true,
         ..RecoverRequest::default()
     };
     // Lost before anything is staged, and after the record is signed and in no one's hands.
@@ -416,7 +416,11 @@ fn a_registry_that_takes_over_reuses_the_recovery_draft_that_the_lost_one_left_o
             "{:?}",
             world.registry.status()
         );
-        let handover = world.records[&Epoch(1)].record.handover.clone().unwrap();
+        let handover = world.records[&Epoch(1)]
+            .record
+            .lost_epoch_handover
+            .clone()
+            .unwrap();
         assert_eq!(
             Some(handover.ballot) == ballot,
             writes == 5,
@@ -428,7 +432,7 @@ fn a_registry_that_takes_over_reuses_the_recovery_draft_that_the_lost_one_left_o
 #[test]
 fn the_operator_must_repeat_a_takeover_if_another_registrys_recovery_attempt_appears_later() {
     let word = RecoverRequest {
-        take_over: true,
+        take_over_from_other_registry: true,
         ..RecoverRequest::default()
     };
     let mut world = World::new(4);
@@ -501,7 +505,7 @@ fn a_forced_recovery_keeps_the_block_of_an_earlier_draft_after_its_lock_holder_i
     assert_eq!(
         (
             &record.kind,
-            record.handover.as_ref().unwrap().base_block_hash
+            record.lost_epoch_handover.as_ref().unwrap().base_block_hash
         ),
         (&RecordKind::Forced, block)
     );
@@ -516,8 +520,8 @@ fn a_survivor_that_reports_a_head_other_than_the_genesis_block_must_supply_a_cer
         ..world.epochs()
     };
     let ballot = Ballot {
-        registry_start: world.memory.registry_starts[0],
-        attempt: 1,
+        opening_registry_run: world.memory.registry_starts[0],
+        attempt_number: 1,
     };
     let faults = |head: u64| {
         let mut statement = world.statement(1, ballot, Epoch(0));

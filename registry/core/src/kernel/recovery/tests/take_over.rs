@@ -10,15 +10,15 @@ use crate::types::refusal::RecoveryRefusal;
 const TAKE_OVER: RecoverRequest = RecoverRequest {
     epoch_in_force: Epoch(0),
     accept_data_loss: false,
-    take_over: true,
-    approvals: Vec::new(),
+    take_over_from_other_registry: true,
+    data_loss_approvals: Vec::new(),
 };
 
 pub(super) const ACCEPT: RecoverRequest = RecoverRequest {
     epoch_in_force: Epoch(0),
     accept_data_loss: true,
-    take_over: false,
-    approvals: Vec::new(),
+    take_over_from_other_registry: false,
+    data_loss_approvals: Vec::new(),
 };
 
 /// 1 and 2 of four survive, and have staged a draft together with the learners 5 and 6; whether it was
@@ -69,7 +69,7 @@ fn a_registry_that_restarts_during_a_takeover_waits_for_a_quorum_again() {
                 .memory
                 .ballot_state
                 .current_attempt
-                .is_some_and(|i| i.has_ordered_seal)
+                .is_some_and(|i| i.has_ordered_validators_to_seal)
     );
     // 2, the only one that knows of the draft, is gone: the others could make another one of this number.
     world.turn(2, false);

@@ -197,7 +197,7 @@ impl World {
             genesis_height: Origin::ZERO,
             validator_sets: &self.sets,
             blocks_finalized_by_recovery: &self.bases,
-            in_force: self.in_force,
+            epoch_in_force: self.in_force,
             newest_pending_planned_epoch: self.planned,
             pending_recovery_epoch: self.signed,
             oldest_pending_planned_epoch: self.planned,
@@ -224,15 +224,15 @@ impl World {
         RecoveryClusterView {
             epochs: self.epochs(),
             nodes: nodes.collect(),
-            fault_model: self.trust,
+            survivor_fault_model: self.trust,
             platform: Platform::default(),
             endorsements: crate::types::endorsements::Endorsements::default(),
             validators_unfit_to_vote: Vec::new(),
-            frontier: None,
+            chain_frontier: None,
             exits_prove_quorum_loss: false,
             awaits_validator_restarts: false,
             awaits_heartbeats: false,
-            expects_replacements: true,
+            expects_more_ready_replacements: true,
             registry_fence_reason: None,
         }
     }
@@ -265,7 +265,7 @@ impl World {
     pub(super) fn statement(&self, seed: u8, ballot: Ballot, sealed: Epoch) -> SealStatement {
         SealStatement {
             author: public(seed),
-            volume: VolumeId([seed; 16]),
+            volume_id: VolumeId([seed; 16]),
             sealed_epoch: self.nodes[&seed].sealed.map_or(sealed, |s| s.max(sealed)),
             ballot,
             head_height: Height(0),
@@ -373,7 +373,7 @@ impl World {
             genesis_height: Origin::ZERO,
             validator_sets: &self.sets,
             blocks_finalized_by_recovery: &self.bases,
-            in_force: self.in_force,
+            epoch_in_force: self.in_force,
             newest_pending_planned_epoch: self.planned,
             pending_recovery_epoch: self.signed,
             oldest_pending_planned_epoch: self.planned,
@@ -424,9 +424,13 @@ impl World {
                 check_acknowledgements(&CHAIN, &signed, old).expect("enough staged it");
                 let number = signed.record.number;
                 assert!(!self.records.contains_key(&number), "{number} twice");
-                let base = signed.record.handover.as_ref().map(|h| h.base_block_hash);
+                let base = signed
+                    .record
+                    .lost_epoch_handover
+                    .as_ref()
+                    .map(|h| h.base_block_hash);
                 self.bases
-                    .extend(base.map(|base| (signed.record.base_height, base)));
+                    .extend(base.map(|base| (signed.record.starts_after_height, base)));
                 self.sets.insert(
                     number,
                     ValidatorSet::new(&CHAIN, &signed.record, QuorumRule::Byzantine),
@@ -594,8 +598,8 @@ impl World {
     pub(super) fn promise(&mut self, seed: u8, start: RegistryStart) {
         let node = self.nodes.get_mut(&seed).expect("it is there");
         node.promised = Some(Ballot {
-            registry_start: start,
-            attempt: 1,
+            opening_registry_run: start,
+            attempt_number: 1,
         });
     }
 

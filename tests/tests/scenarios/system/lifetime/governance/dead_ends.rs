@@ -68,7 +68,7 @@ async fn a_governance_proposal_keeps_its_approvals_through_a_power_cut_and_routi
     })
     .await?;
     site.until("all validators", |status| {
-        status.nodes.values().all(|node| node.voting) && status.recovery.is_none()
+        status.nodes.values().all(|node| node.is_voting) && status.recovery.is_none()
     })
     .await?;
     site.operate("params set gas-limit=30000000 --at 5000")
@@ -342,7 +342,7 @@ async fn owners_and_an_offline_key_replace_the_registry_twice() -> anyhow::Resul
         site.shell.run(&adopt).await?;
         site.start_stopped()?;
         let before = site
-            .until("the validators", |status| status.consensus_possible)
+            .until("the validators", |status| status.is_consensus_possible)
             .await?
             .epoch;
         let take_over = format!("axolotl registry take-over --data-dir {directory}");

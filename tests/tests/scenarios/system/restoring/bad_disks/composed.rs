@@ -215,7 +215,7 @@ impl Play {
             let voting = status
                 .nodes
                 .values()
-                .filter(|node| node.voting && node.is_healthy);
+                .filter(|node| node.is_voting && node.is_healthy);
             voting.count() == site.validators && status.height.0 >= site.last_block()
         };
         let needs_operator =
@@ -246,7 +246,7 @@ fn needs_restore(status: &StatusResponse) -> bool {
         .is_some_and(|one| one.summary.code == "nobody_answers");
     warns(status, "old_copy")
         || warns(status, "forked")
-        || (!status.consensus_possible && (advice(status).is_some() || has_nobody))
+        || (!status.is_consensus_possible && (advice(status).is_some() || has_nobody))
 }
 
 async fn play(story: Story, dice: Dice) -> anyhow::Result<()> {

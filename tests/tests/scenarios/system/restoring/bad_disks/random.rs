@@ -80,14 +80,14 @@ async fn survives(validators: usize) -> anyhow::Result<()> {
 
     site.shell.output("up --detach --timeout 20s").await?;
     let is_whole = |status: &StatusResponse| {
-        status.nodes.values().filter(|node| node.voting).count() == validators
+        status.nodes.values().filter(|node| node.is_voting).count() == validators
     };
     let is_halted = |status: &StatusResponse| {
         let has_nobody = status
             .recovery
             .as_ref()
             .is_some_and(|one| one.summary.code == "nobody_answers");
-        !status.consensus_possible
+        !status.is_consensus_possible
             && (advice(status).is_some() || has_nobody || warns(status, "blocks_damaged"))
     };
     let status = site

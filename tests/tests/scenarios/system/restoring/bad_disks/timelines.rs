@@ -31,7 +31,10 @@ async fn the_original_deployment_refuses_to_run_until_the_archive_branch_of_a_te
     let status = site
         .until("the alarm", |status| warns(status, "old_copy"))
         .await?;
-    ensure!(status.nodes.values().all(|node| !node.voting), "{status:?}");
+    ensure!(
+        status.nodes.values().all(|node| !node.is_voting),
+        "{status:?}"
+    );
     ensure!(!shell.output("status --check").await?.0, "the check passes");
     let alarm = status.warnings.iter().find(|one| one.code == "old_copy");
     let timeline = number(

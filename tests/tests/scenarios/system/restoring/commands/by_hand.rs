@@ -217,7 +217,10 @@ async fn create_with_owners(world: &mut World) -> anyhow::Result<()> {
     start_all(world, FAST_BACKFILL).await?;
 
     let host = &world.site.host;
-    ensure!(reports(host, "node1", |node| node.voting).await, "no chain");
+    ensure!(
+        reports(host, "node1", |node| node.is_voting).await,
+        "no chain"
+    );
     println!("cp chain/nodes/node1/data/genesis.json .");
     fs::copy(
         host.path("chain/nodes/node1/data/genesis.json"),
@@ -245,7 +248,7 @@ async fn create_with_mixed_retention(world: &mut World, dice: &mut Dice) -> anyh
 
     let observer = add_machine(world, 0, "ROLE=observer").await?;
     admit(world, observer, FAST_BACKFILL).await?;
-    let is_full = |node: &NodeStatus| node.height.0 >= goal && node.oldest_block.0 <= 1;
+    let is_full = |node: &NodeStatus| node.height.0 >= goal && node.oldest_held_block.0 <= 1;
     reports(&world.site.host, "node2", is_full).await;
 
     replace_validator(world, dice).await
@@ -259,7 +262,7 @@ pub(super) async fn replace_validator(world: &mut World, dice: &mut Dice) -> any
     let machines = &world.site.machines;
     let votes = |index: &usize| {
         let mut nodes = status.nodes.values();
-        nodes.any(|node| node.voting && node.id.as_str() == machines[*index].label)
+        nodes.any(|node| node.is_voting && node.id.as_str() == machines[*index].label)
     };
     let voters = Vec::from_iter((0..machines.len()).filter(votes));
     if voters.is_empty() {
@@ -291,7 +294,7 @@ pub(super) async fn replace_validator(world: &mut World, dice: &mut Dice) -> any
     }
     let drain = format!("nodes drain {} --yes --no-wait", machine.label);
     host.attempt(&drain).await?;
-    if !reports(host, &successor, |node| node.voting).await {
+    if !reports(host, &successor, |node| node.is_voting).await {
         return Ok(());
     }
 

@@ -163,9 +163,9 @@ impl NodeHead {
             line.note_record(&chain, record);
             bases.extend(
                 record
-                    .handover
+                    .lost_epoch_handover
                     .as_ref()
-                    .map(|handover| (record.base_height, handover.base_block_hash)),
+                    .map(|handover| (record.starts_after_height, handover.base_block_hash)),
             );
         }
         Ok(Lineage { line, bases })
