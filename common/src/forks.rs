@@ -256,7 +256,7 @@ impl ForkSchedule {
         genesis_fork: Fork,
     ) -> Result<Self, ForkChangeFault> {
         // The returned schedule must list only forks that epoch records activated. So pass Prague,
-        // the oldest fork, instead of `genesis_fork`, which would end up in `current.in_force`.
+        // the oldest fork, instead of `genesis_fork`, which would end up in the result.
         let current = self.as_of(height, Fork::PRAGUE);
 
         let next = match change {

@@ -24,7 +24,7 @@ use crate::{
 /// geth's text, by which clients that poll for a receipt know to ask again.
 const INDEXING_MESSAGE: &str = "transaction indexing is in progress";
 
-/// A placeholder origin that makes [`Plan::of`] extract the hash from a call on any chain. With the
+/// A placeholder origin that makes [`HistoryPlan::of`] extract the hash from a call on any chain. With the
 /// real origin, it ignores all calls on a chain that has no blocks below its origin.
 const HIGHEST_ORIGIN: Origin = Origin::at(Height(u64::MAX));
 

@@ -1,4 +1,4 @@
-//! How each [`Step`] of the recovery model changes the state.
+//! How each [`RecoveryModelStep`] of the recovery model changes the state.
 
 use crate::{
     bounds::SecondRegistryKind,

@@ -158,7 +158,7 @@ pub(crate) fn of(model: &RecoveryModel) -> Vec<Property<RecoveryModel>> {
 
 /// Returns what must be possible in a world where staging and signing are separate steps.
 ///
-/// `state.signed` has one bit per ballot: `& 2` tests ballot 2, and `& 4` tests ballot 3, which
+/// `state.signed_ballot_mask` has one bit per ballot: `& 2` tests ballot 2, and `& 4` tests ballot 3, which
 /// belongs to the second registry if there is one.
 fn staging(model: &RecoveryModel) -> Vec<Property<RecoveryModel>> {
     let mut properties = Vec::new();

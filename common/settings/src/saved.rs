@@ -85,8 +85,8 @@ impl fmt::Debug for SavedSettings {
 impl SavedSettings {
     /// Takes the values that `of` returns for each role, without reading files.
     pub fn new(catalogue: &SettingsCatalogue, of: impl Fn(Role) -> Values) -> Self {
-        // Reduce NODE_ENV to the variables of libraries, which nothing else can carry. Its other
-        // entries are saved among the nodes' settings.
+        // The setting NODE_ENV lists variables to pass to nodes. Those that are node settings are
+        // saved one by one below. Keep only the rest in it, such as variables that a library reads.
         let mut library_variables = of(Role::Node);
         library_variables.retain(|name, _| !catalogue.has(Role::Node, name));
         let library_variables = node_env::join(

@@ -123,8 +123,9 @@ fn is_motion_current(
         return true;
     };
 
-    // The approvals of a motion cover neither the record's number nor its charter's epoch. The
-    // authority could otherwise repeat an old motion, or revive an appointment of former owners.
+    // The owners signed only the motion, not the record that carries it. So check two things that
+    // the authority alone has chosen: the record's number, or it could repeat an old motion; and
+    // the epoch since which these owners govern, or it could revive what former owners decided.
     let is_in_order = (governance_epoch..record.number).contains(&motion.amended_governance.epoch);
     let has_expected_charter_epoch = record.ownership.as_deref().is_some_and(|new| {
         new.charter.as_ref().is_none_or(|charter| {

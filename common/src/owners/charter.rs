@@ -130,8 +130,9 @@ pub(super) fn check_charter(
 
     let is_allowed_for_kind = match record.kind {
         RecordKind::Planned | RecordKind::Restart => true,
-        // A recovery must copy the charter unchanged. If it named its own signer there, a newly
-        // appointed registry could not finish a recovery that the previous registry drafted.
+        // A recovery must copy the charter (the owners' terms, and the appointed authority)
+        // unchanged. If its draft had to name the key that will sign it, a newly appointed registry
+        // could not finish a recovery that the previous registry drafted.
         RecordKind::Recovery | RecordKind::Forced => old_charter == Some(new_charter),
         _ => old.and_then(owner_controlled_terms) == owner_controlled_terms(new),
     };

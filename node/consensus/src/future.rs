@@ -63,7 +63,7 @@ impl FutureMessages {
         };
         let buffered = self.messages_by_sender.entry(partition).or_default();
 
-        // Compare only the payloads, because `copy_number` differs each time a message is sent
+        // Compare only the payloads, because `gossip_dedup_nonce` differs each time a message is sent
         // again.
         let is_duplicate = buffered
             .iter()

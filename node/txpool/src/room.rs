@@ -2,7 +2,7 @@
 //!
 //! If a node accepted transactions until its pool was full, other nodes could not take them,
 //! because their pools are just as full. So clients get only a part of the pool's *places*, each of
-//! which holds one transaction ([`TxPoolLimits::client_places`](super::TxPoolLimits)). Once half of
+//! which holds one transaction ([`TxPoolLimits::client_tx_capacity`](super::TxPoolLimits)). Once half of
 //! these places are taken, nothing behind a missing nonce is accepted, and each sender is limited
 //! to its share. Once all are taken, a transaction must outbid the cheapest. One share stays free
 //! for the next sender, and the [reserve](crate::reserve) serves the next client address. Under a

@@ -523,7 +523,8 @@ impl ServeArgs {
             spare_node_count: self.spare_node_count.into(),
             genesis_node_count: self.genesis_node_count,
             timings: timings.divided_by(self.test_timer_divisor),
-            // A registry that runs the nodes of the genesis itself waits for no others.
+            // Under Docker the first nodes may be services of the Compose file, which the registry
+            // does not start itself. Only there does it wait for them before it starts its own.
             external_genesis_nodes_timeout: match self.runtime {
                 RuntimeKind::Docker => docker.genesis_nodes_timeout,
                 RuntimeKind::Process | RuntimeKind::Kubernetes | RuntimeKind::None => {

@@ -322,7 +322,7 @@ impl TimelineReport {
     }
 }
 
-/// Reads every object that some timeline needs. Those that fail move to `listed.lost`.
+/// Reads every object that some timeline needs. Those that fail move to `listed.lost_objects`.
 fn read_all(listed: &mut ListedArchive, url: &BackupUrl) -> anyhow::Result<()> {
     let scratch = tempfile::tempdir().context("creating a directory in TMPDIR")?;
     let spec = listed

@@ -286,7 +286,7 @@ impl EngineRunner {
     /// Relays a short message that arrived on the direct topic to every peer.
     pub(super) fn relay(&self, mut message: Message) {
         // Gossip drops bytes that it has seen before, so a proposer could suppress this relay by
-        // publishing the same bytes on both gossip topics. A random `copy_number` makes the bytes
+        // publishing the same bytes on both gossip topics. A random `gossip_dedup_nonce` makes the bytes
         // unique. Votes are left unchanged: there are too many of them for every node to process a
         // separate copy from every relaying node.
         if matches!(message.payload, Payload::Proposal { .. }) {
