@@ -382,6 +382,7 @@ pub struct ParamsUpdate {
     /// removes it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[borsh(skip)]
+    #[serde(rename = "account_rules")]
     pub account_rules_contract: Option<AccountAddress>,
     /// Switches short signatures on, permanently.
     #[serde(
@@ -394,6 +395,7 @@ pub struct ParamsUpdate {
     /// `short_signatures`, the only record that release 0.6 reads and 0.5 does not.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[borsh(skip)]
+    #[serde(rename = "oldest_release")]
     pub oldest_allowed_release: Option<OldestRelease>,
 }
 

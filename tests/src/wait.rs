@@ -77,6 +77,8 @@ where
                 "waited {deadline:?} for {what}; last seen: {last_seen}"
             ));
         }
+
+        // The pause between two polls of the condition.
         tokio::time::sleep(pause(started_at.elapsed())).await;
     }
 }

@@ -353,7 +353,7 @@ const TESTED_WITH: [(&str, &str); 7] = [
 const DECIDERS: [&str; 17] = [
     "Agent",
     "Ballot",
-    "Core",
+    "RegistryCore",
     "DesiredCluster",
     "RecoveryDraftAwaitingAcks",
     "Driver",

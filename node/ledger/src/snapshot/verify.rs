@@ -277,7 +277,7 @@ fn verify_leaves<V: crate::state::Value>(
     Ok(())
 }
 
-/// Checks that the branch node at `path` is well formed, and hashes to the node expected at
+/// Checks that the branch node at `path` has a valid form, and hashes to the node expected at
 /// `prefix`.
 fn check_branch(
     prefix: &Prefix,
