@@ -168,9 +168,7 @@ pub fn remove_if_exists(path: &Path) -> Result<bool, FileError> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
         Err(e) => Err(e).at("remove", path),
         Ok(()) => {
-            if let Some(dir) = path.parent() {
-                sync_dir(dir)?;
-            }
+            sync_parent_dir(path)?;
             Ok(true)
         }
     }

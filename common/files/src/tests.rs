@@ -15,3 +15,12 @@ fn a_file_that_is_replaced_keeps_its_owner() {
     assert_eq!(fs::read(&path).unwrap(), b"new");
     assert_eq!(owner(&path).unwrap(), before);
 }
+
+#[test]
+fn a_file_named_without_a_directory_is_removed() {
+    let file = tempfile::NamedTempFile::new_in(".").unwrap();
+    let bare_name = Path::new(file.path().file_name().unwrap());
+
+    assert!(remove_if_exists(bare_name).unwrap());
+    assert!(!bare_name.exists());
+}
