@@ -195,12 +195,7 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
             // Between messages, the client may be silent for any time. Between the fragments of a
             // message, that message's deadline applies.
             let deadline = self.partial_message.as_ref().map(|(_, deadline)| *deadline);
-            let (head, length) = match deadline {
-                None => self.read_head().await?,
-                Some(deadline) => timeout_at(deadline, self.read_head())
-                    .await
-                    .map_err(|_| BodyError::Late)??,
-            };
+            let (head, length) = read_before(deadline, self.read_head()).await?;
 
             let uses_extension = head.rsv1 || head.rsv2 || head.rsv3;
             if uses_extension {
@@ -223,7 +218,8 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
                         ));
                     }
 
-                    let payload = self.read_control_payload(length, mask).await?;
+                    let payload =
+                        read_before(deadline, self.read_control_payload(length, mask)).await?;
                     return Ok(match kind {
                         Control::Ping => WebSocketInput::Ping(payload),
                         Control::Pong => WebSocketInput::Pong,
@@ -243,9 +239,7 @@ impl<R: AsyncRead + Unpin> MessageReader<R> {
 
             let read_payload =
                 self.read_data_payload(&mut message, length, mask, bodies, max_bytes);
-            timeout_at(deadline, read_payload)
-                .await
-                .map_err(|_| BodyError::Late)??;
+            read_before(Some(deadline), read_payload).await?;
 
             if head.is_final {
                 return Ok(WebSocketInput::Message(message.complete()));
@@ -391,6 +385,19 @@ pub fn part_head(length: usize, part: TextFragmentPosition) -> Vec<u8> {
         length,
         part == TextFragmentPosition::Last,
     )
+}
+
+/// Waits for `read`, but no longer than until the deadline of the message that is being read.
+async fn read_before<T>(
+    deadline: Option<Instant>,
+    read: impl Future<Output = Result<T, WebSocketReadError>>,
+) -> Result<T, WebSocketReadError> {
+    match deadline {
+        None => read.await,
+        Some(deadline) => timeout_at(deadline, read)
+            .await
+            .map_err(|_| BodyError::Late)?,
+    }
 }
 
 /// A frame that controls the connection.

@@ -115,12 +115,20 @@ async fn what_breaks_the_protocol_or_a_limit_ends_the_connection() {
 
 #[tokio::test]
 async fn an_incomplete_message_times_out() {
-    let (mut client, server) = duplex(64);
-    client.write_all(&frame(1, false, b"a")).await.unwrap();
-    let bodies = BodyBudget::new(1 << 20, 0);
-    let mut reader = MessageReader::new(server);
-    let next = reader.next(&bodies, 100, Duration::from_millis(1)).await;
-    assert_eq!(next.unwrap_err().close_code(), CloseCode::Policy);
+    let fragment = frame(1, false, b"a");
+    let ping = frame(9, true, b"abc");
+    let fragment_and_half_a_ping = [&fragment, &ping[..ping.len() - 1]].concat();
+
+    for bytes in [fragment, fragment_and_half_a_ping] {
+        let (mut client, server) = duplex(64);
+        client.write_all(&bytes).await.unwrap();
+        let bodies = BodyBudget::new(1 << 20, 0);
+        let mut reader = MessageReader::new(server);
+
+        let next = reader.next(&bodies, 100, Duration::from_millis(1));
+        let next = tokio::time::timeout(Duration::from_secs(20), next).await;
+        assert_eq!(next.unwrap().unwrap_err().close_code(), CloseCode::Policy);
+    }
 }
 
 #[test]
