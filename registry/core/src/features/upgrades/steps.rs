@@ -328,13 +328,21 @@ impl Upgrader<'_> {
             .iter()
             .map(|supported| supported.newest_params_version);
 
-        let data_format = match last_upgrade {
-            // After an unfinished upgrade some nodes may run the release that did not work. A
-            // rollback leads to the release before that one, so keep the format recorded for it.
-            Some(last) if last.phase == UpgradePhase::Halted || replaces_open_upgrade => {
-                last.previous_release_data_format
-            }
-            _ => data_formats.max().unwrap_or_default(),
+        // After an unfinished upgrade some nodes may run the release that did not work. A rollback
+        // leads to the release before that one, so keep what was recorded for it.
+        let unfinished_upgrade =
+            last_upgrade.filter(|last| last.phase == UpgradePhase::Halted || replaces_open_upgrade);
+        let (data_format, newest_fork, params_version) = match unfinished_upgrade {
+            Some(last) => (
+                last.previous_release_data_format,
+                last.previous_release_newest_fork,
+                last.previous_release_params_version,
+            ),
+            None => (
+                data_formats.max().unwrap_or_default(),
+                forks.max().unwrap_or_default(),
+                params_versions.max().unwrap_or_default(),
+            ),
         };
 
         Upgrade {
@@ -345,8 +353,8 @@ impl Upgrader<'_> {
             may_stop_chain: false,
             restarted_node_vote_timeout: Duration::ZERO,
             previous_release_data_format: data_format,
-            previous_release_newest_fork: forks.max().unwrap_or_default(),
-            previous_release_params_version: params_versions.max().unwrap_or_default(),
+            previous_release_newest_fork: newest_fork,
+            previous_release_params_version: params_version,
             node_being_upgraded: None,
             failed_node_and_setback: None,
             nodes_upgraded_without_turn: Vec::new(),

@@ -328,6 +328,19 @@ fn a_node_whose_data_was_converted_is_not_rolled_back() {
 }
 
 #[test]
+fn the_release_of_a_halted_upgrade_is_not_taken_for_the_way_back() {
+    let mut network = Network::new(4);
+    network.upgrade("converts", false).unwrap();
+    let of_first_release = network.rollback_supports();
+    network.run(LONG, |network| {
+        network.phase() == Some(UpgradePhase::Halted)
+    });
+
+    network.upgrade("good", true).unwrap();
+    assert_eq!(network.rollback_supports(), of_first_release);
+}
+
+#[test]
 fn a_node_whose_process_cannot_be_killed_for_its_upgrade_is_replaced() {
     let mut network = Network::new(4);
     network.undying = Some(4);

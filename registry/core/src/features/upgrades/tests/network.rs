@@ -242,6 +242,15 @@ impl Network {
         self.core.cluster().upgrades.proven()
     }
 
+    /// The newest fork and parameter version of the release that a rollback would lead to.
+    pub(super) fn rollback_supports(&self) -> (Fork, u32) {
+        let upgrade = self.core.cluster().upgrades.last().unwrap();
+        (
+            upgrade.previous_release_newest_fork,
+            upgrade.previous_release_params_version,
+        )
+    }
+
     pub(super) fn change(&mut self, change: UpgradeDecision) -> Result<String, CallError> {
         let answer = self.input(|core, at| core.admin().change_upgrade(at, change));
         answer.map(|answer| answer.code)
@@ -394,10 +403,10 @@ impl Network {
                 supports_owners: true,
                 data_format_version: if release == Some("converts") { 2 } else { 1 },
                 newest_fork: match release {
-                    Some("good") => NEXT_FORK,
+                    Some("good" | "converts") => NEXT_FORK,
                     _ => Fork::OSAKA,
                 },
-                newest_params_version: (release == Some("good")).into(),
+                newest_params_version: matches!(release, Some("good" | "converts")).into(),
             },
         };
         self.counter += 1;
