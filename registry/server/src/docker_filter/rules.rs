@@ -230,10 +230,14 @@ pub(super) fn container(
         _ => FREE_CONTAINER_FIELDS.contains(&name),
     })?;
 
-    let mut volumes = Vec::new();
-    let Some(host) = body.get("HostConfig").and_then(Value::as_object) else {
-        return Ok(volumes);
-    };
+    // Without a network mode, the engine would attach the container to its default bridge.
+    let host = body
+        .get("HostConfig")
+        .and_then(Value::as_object)
+        .filter(|host| host.get("NetworkMode").is_some_and(|mode| mode == network))
+        .ok_or_else(|| DockerCallDenial::Field {
+            field: "NetworkMode".to_owned(),
+        })?;
 
     // These lists replace the engine's defaults, so an empty one would expose the paths that the
     // engine hides from containers.
@@ -257,9 +261,9 @@ pub(super) fn container(
         }
     }
 
+    let mut volumes = Vec::new();
     check_fields(host, |name, value| match name {
-        "MaskedPaths" | "ReadonlyPaths" => true,
-        "NetworkMode" => value == network,
+        "MaskedPaths" | "NetworkMode" | "ReadonlyPaths" => true,
         "Runtime" => value == "runc",
         "IpcMode" => value == "private",
         "LogConfig" => is_object_of(value, |name, value| match name {
