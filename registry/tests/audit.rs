@@ -211,6 +211,13 @@ async fn the_audit_log_survives_a_store_restore_and_a_chain_restart() {
     );
     registry.stop().await;
 
+    let mut same_keys = first_store.clone();
+    for entry in same_keys.audit_trail.values_mut() {
+        entry.time.push('0');
+    }
+    let merged = merge_audit_trails(&first_store, &[same_keys]);
+    assert_eq!(merged.audit_trail.len(), 2, "an entry replaced another");
+
     let both = merge_audit_trails(&first_store, &[open(&restored).await.load().unwrap()]);
     adopt(
         &data(&restarted),

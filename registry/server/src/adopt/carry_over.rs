@@ -168,9 +168,15 @@ pub fn merge_audit_trails(kept: &StoreContents, others: &[StoreContents]) -> Sto
             .audit_trail
             .iter()
             .filter(|(_, event)| !known.contains(&identity(event)));
-        merged
-            .audit_trail
-            .extend(missing.map(|(key, event)| (key.clone(), event.clone())));
+
+        for (key, event) in missing {
+            // Another timeline may have used the key for another entry. IDs are given anew later.
+            let mut free_key = key.clone();
+            while merged.audit_trail.contains_key(&free_key) {
+                free_key.event_id += 1;
+            }
+            merged.audit_trail.insert(free_key, event.clone());
+        }
     }
     merged
 }
