@@ -43,15 +43,12 @@ pub(super) async fn take(
     let is_disk_full = outcome
         .as_ref()
         .is_err_and(|error| matches!(error.downcast_ref(), Some(BackupSpaceError::NoSpace { .. })));
-    if is_disk_full && let Some(retention) = retention(options) {
-        let spec = source::fetch_chain_spec(registry).await?;
-        let removed =
-            BackupDestination::lock(directory)?.make_room(&spec, options.state_only, retention);
-        for path in &removed {
-            output::note(&format!("Removed {} to make room", path.display()));
-        }
-        if !removed.is_empty() {
-            outcome = Box::pin(attempt()).await;
+    if is_disk_full {
+        match make_room(registry, directory, options).await {
+            Ok(true) => outcome = Box::pin(attempt()).await,
+            Ok(false) => {}
+            // The full disk stays the outcome, since the operator and the registry must hear of it.
+            Err(error) => output::note(&format!("warning: cannot remove old backups: {error:#}")),
         }
     }
 
@@ -63,6 +60,25 @@ pub(super) async fn take(
     )
     .await;
     outcome
+}
+
+/// Removes the backups that `--keep` no longer needs. Returns whether there were any.
+async fn make_room(
+    registry: &RegistryClient,
+    directory: &Path,
+    options: &TakeArgs,
+) -> anyhow::Result<bool> {
+    let Some(retention) = retention(options) else {
+        return Ok(false);
+    };
+
+    let spec = source::fetch_chain_spec(registry).await?;
+    let removed =
+        BackupDestination::lock(directory)?.make_room(&spec, options.state_only, retention);
+    for path in &removed {
+        output::note(&format!("Removed {} to make room", path.display()));
+    }
+    Ok(!removed.is_empty())
 }
 
 fn retention(options: &TakeArgs) -> Option<BackupRetention> {
