@@ -50,6 +50,7 @@ impl NetworkService {
         let listen_address = self.parts.listen_address.clone();
         if let Err(error) = self.parts.swarm.listen_on(listen_address) {
             tracing::error!(%error, "the restarted network is not listening; it dials other peers, and will be restarted again");
+            self.publish_addresses();
         }
 
         // Fail the open requests, which ended with the old swarm. An error from `send` means that

@@ -425,7 +425,7 @@ impl NetworkService {
         true
     }
 
-    fn publish_addresses(&self) {
+    pub(super) fn publish_addresses(&self) {
         let own_id = *self.parts.swarm.local_peer_id();
         let addresses = self
             .parts
