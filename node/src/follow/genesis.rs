@@ -9,7 +9,7 @@ use std::{
 
 use axolotl_chain::{EpochWalkDryRun, RawBlock, ServedBlock};
 use axolotl_common::{
-    Hash,
+    genesis::GenesisDocument,
     health::{NoGenesis, Unready},
 };
 use axolotl_engine::sync::SyncMode;
@@ -73,25 +73,6 @@ pub(crate) async fn fetch(
     readiness: &watch::Sender<Readiness>,
 ) -> anyhow::Result<GenesisHead> {
     let mut warnings = LogThrottle::default();
-    let check_hash = |hash: Hash| match config.pinned_genesis_hash {
-        Some(pinned) if pinned != hash => {
-            Err(GenesisFetchError::from(UpstreamFailure::OtherChain(hash)))
-        }
-        _ => Ok(()),
-    };
-
-    // Without a pinned hash, a genesis can only be proven by the blocks from its origin up to the
-    // trusted block, so its origin must lie below that block.
-    let check_provable = |head: GenesisHead| {
-        check_hash(head.document.hash())?;
-        let origin = head.document.origin().height();
-        match (config.pinned_genesis_hash, config.trusted_block) {
-            (None, Some(trusted)) if origin >= trusted.height => {
-                Err(GenesisFetchError::AboveTrusted)
-            }
-            _ => Ok(head),
-        }
-    };
 
     // A slow upstream is given up only if there is another one to ask.
     let has_several_upstreams = follower.upstreams.len() > 1;
@@ -105,7 +86,9 @@ pub(crate) async fn fetch(
             for upstream in follower.upstreams.iter().map(|upstream| &upstream.endpoint) {
                 let downloaded =
                     download_document(upstream, download, data.path(), max_bytes, min_speed).await;
-                let failure = match downloaded.and_then(check_provable) {
+                let checked = downloaded
+                    .and_then(|head| check_provable(&head.document, config).map(|()| head));
+                let failure = match checked {
                     Ok(head) => {
                         block_in_place(|| data.import_genesis(download, &head))?;
                         remove_if_exists(download)?;
@@ -113,10 +96,7 @@ pub(crate) async fn fetch(
                     }
                     Err(GenesisFetchError::Absent) if config.sync_mode != SyncMode::Full => {
                         // A node that may use state sync can start without the genesis accounts.
-                        match fetch_summary(upstream, min_speed)
-                            .await
-                            .and_then(|summary| check_hash(summary.hash()).map(|()| summary))
-                        {
+                        match fetch_summary(upstream, config, min_speed).await {
                             Ok(summary) => {
                                 return Ok(block_in_place(|| data.set_summary(&summary))?);
                             }
@@ -142,6 +122,22 @@ pub(crate) async fn fetch(
         warnings.log(|| tracing::warn!("{why}"));
         readiness.send_replace(Readiness::Starting(why));
         sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Checks that the operator's settings can prove a genesis, which may lack its accounts.
+///
+/// Without a pinned hash, the proof is the blocks from the origin up to the trusted block. No block
+/// could disprove a chain that begins at or above that block.
+fn check_provable(genesis: &GenesisDocument, config: &Config) -> Result<(), GenesisFetchError> {
+    match (config.pinned_genesis_hash, config.trusted_block) {
+        (Some(pinned), _) if pinned != genesis.hash() => {
+            Err(UpstreamFailure::OtherChain(genesis.hash()).into())
+        }
+        (None, Some(trusted)) if genesis.origin().height() >= trusted.height => {
+            Err(GenesisFetchError::AboveTrusted)
+        }
+        _ => Ok(()),
     }
 }
 
@@ -201,6 +197,7 @@ async fn download_document(
 /// root, so the root is checked against the first block, which validators signed.
 async fn fetch_summary(
     upstream: &UpstreamClient,
+    config: &Config,
     min_speed: Option<MinSpeed>,
 ) -> Result<GenesisSummary, GenesisFetchError> {
     let text: Option<Vec<u8>> = ask(upstream, SyncRequest::GenesisSummary, min_speed).await?;
@@ -208,6 +205,7 @@ async fn fetch_summary(
         axolotl_common::json::from_slice(&text.ok_or(GenesisFetchError::Absent)?)
             .map_err(|_| GenesisFetchError::Invalid)?;
     let document = summary.check().map_err(|_| GenesisFetchError::Invalid)?;
+    check_provable(&document, config)?;
     let spec = ChainSpec::with_state_root(document, summary.state_root())
         .map_err(|_| GenesisFetchError::Invalid)?;
 

@@ -148,16 +148,21 @@ async fn a_chain_that_begins_above_the_trusted_block_is_refused() -> anyhow::Res
     })
     .await?;
     let node = cluster.rpc("node1")?;
-    let follower = Follower::new(&cluster, "follower", &[node.url()])?
-        .with("TRUSTED_BLOCK", format!("999:{}", B256::repeat_byte(1)))
-        .started(&mut cluster)?;
-    follower.wait_unready("awaiting_genesis").await?;
-    stay_unready(&[&follower], &node, 3).await?;
-    let why = json!(follower.unready().await?);
-    let cause = why["data"]["upstreams"][0].as_str().unwrap_or_default();
-    ensure!(
-        cause.contains("does not begin below TRUSTED_BLOCK"),
-        "{why}"
-    );
+    let withholding = Proxy::withholding_genesis(&node).await?;
+
+    for (label, upstream, expected) in [
+        ("document", node.url(), "does not begin below TRUSTED_BLOCK"),
+        ("summary", withholding.url(), "has no genesis to give"),
+    ] {
+        let follower = Follower::new(&cluster, label, &[upstream])?
+            .with("TRUSTED_BLOCK", format!("999:{}", B256::repeat_byte(1)))
+            .started(&mut cluster)?;
+        follower.wait_unready("awaiting_genesis").await?;
+        stay_unready(&[&follower], &node, 3).await?;
+
+        let why = json!(follower.unready().await?);
+        let cause = why["data"]["upstreams"][0].as_str().unwrap_or_default();
+        ensure!(cause.contains(expected), "{label}: {why}");
+    }
     cluster.finish().await
 }

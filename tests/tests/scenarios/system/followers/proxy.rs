@@ -65,6 +65,8 @@ enum Conduct {
     AnnouncesNoOldBlocks,
     /// It serves the state at this height, although the node may have a newer checkpoint.
     KeepsCheckpoint(Height),
+    /// It serves the summary of the genesis, but not the document.
+    WithholdsGenesis,
 }
 
 struct Shared {
@@ -112,6 +114,11 @@ impl Proxy {
     ) -> anyhow::Result<Self> {
         let conduct = Conduct::KeepsCheckpoint(Height(height));
         Self::start(node, conduct, watch::channel(0).1).await
+    }
+
+    /// Starts a proxy that acts like a node that has joined without the accounts of the genesis.
+    pub(super) async fn withholding_genesis(node: &JsonRpcClient) -> anyhow::Result<Self> {
+        Self::start(node, Conduct::WithholdsGenesis, watch::channel(0).1).await
     }
 
     async fn start(
@@ -179,6 +186,13 @@ impl Shared {
                     call["params"][0] = encode(&pinned).into();
                 }
                 self.forward(&call).await?
+            }
+            Conduct::WithholdsGenesis => {
+                let mut answer = self.forward(call).await?;
+                if matches!(request, Some(SyncRequest::Genesis(_))) {
+                    answer["result"] = encode(&None::<GenesisPart>).into();
+                }
+                answer
             }
             Conduct::HonestAfter(lies) => {
                 let mut lies = lies.clone();
