@@ -12,6 +12,7 @@ use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{Epoch, Hash, Height, PublicKey, Round, VoteKind};
 use axolotl_consensus::{LogEntry, LogRecord, message::Vote};
 use axolotl_storage::ConsensusLog;
+use serde_json::json;
 
 use crate::{Acknowledged, soak, wait};
 
@@ -21,6 +22,18 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 const RECEIPTS_PER_CALL: usize = 100;
 /// Blocks compared one by one before the head; older ones are bound by parent hashes.
 const COMPARED_BLOCKS: u64 = 20;
+
+/// Checks that a node executes CLZ, an instruction that only Osaka has, at a block.
+///
+/// # Errors
+/// When the call fails, or has the wrong result.
+pub async fn follows_osaka(node: &JsonRpcClient, block: &str) -> anyhow::Result<()> {
+    // Creation code that returns the number of leading zeros of zero (EIP-7939).
+    let call = json!([{ "input": "0x5f1e5f5260205ff3" }, block]);
+    let zeros = node.call("eth_call", call).await?;
+    ensure!(zeros == json!(format!("0x{:064x}", 256)), "{zeros}");
+    Ok(())
+}
 
 /// Checks that every acknowledged transfer is in the same block on every node. Waits for a node
 /// that has just joined and is still fetching older blocks.

@@ -258,6 +258,25 @@ impl Cluster {
         processes::kill(pid).await
     }
 
+    /// Shuts a validator down, and waits until another node votes in its place.
+    ///
+    /// # Errors
+    /// When it does not run, or gets no successor.
+    pub async fn replace_validator(&mut self, label: &str) -> anyhow::Result<()> {
+        let count = self.validators().await?.len();
+        processes::signal(self.pid(label)?, Signal::TERM)?;
+
+        let cluster = &*self;
+        wait::until(&format!("a successor of {label}"), START, async || {
+            let validators = cluster.validators().await?;
+            let has_seat = validators.iter().any(|validator| validator == label);
+            ensure!(validators.len() == count && !has_seat, "{validators:?}");
+            Ok(())
+        })
+        .await?;
+        self.wait_healthy(count, START).await.map(drop)
+    }
+
     /// Stops a node (SIGSTOP): it answers nothing until [`Self::resume`].
     ///
     /// # Errors

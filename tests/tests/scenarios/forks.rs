@@ -3,40 +3,24 @@
 use std::{fs, time::Duration};
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{
     genesis::{DEV_CHAIN_ID, chain_config, dev_alloc},
     registry_api::AcceptedChangeResponse,
 };
-use axolotl_tests::{
-    Cluster, Load, Options,
-    cluster::START,
-    processes::{self, Signal},
-    wait,
-};
-use serde_json::{Value, json};
+use axolotl_tests::{Cluster, Load, Options, checks, cluster::START, wait};
+use serde_json::json;
 
 /// Timeout of each wait.
 const SOON: Duration = Duration::from_secs(60);
 /// Blocks from the request to the fork: some seconds under load.
 const NOTICE: u64 = 30;
-/// Creation code that returns the number of leading zeros of zero (EIP-7939).
-const CLZ: &str = "0x5f1e5f5260205ff3";
-
-/// Runs the instruction that only Osaka has, at a block.
-async fn count_zeros(node: &JsonRpcClient, block: &str) -> anyhow::Result<Value> {
-    let call = json!([{ "input": CLZ }, block]);
-    Ok(node.call("eth_call", call).await?)
-}
 
 /// Waits until every validator follows Osaka.
 async fn wait_osaka(cluster: &mut Cluster) -> anyhow::Result<()> {
-    let expected = json!(format!("0x{:064x}", 256));
     let nodes = cluster.voters().await?;
     wait::until("Osaka at every validator", SOON, async || {
         for node in &nodes {
-            let found = count_zeros(node, "latest").await?;
-            ensure!(found == expected, "{found}");
+            checks::follows_osaka(node, "latest").await?;
         }
         Ok(())
     })
@@ -66,7 +50,7 @@ async fn a_running_chain_activates_a_fork() -> anyhow::Result<()> {
     ensure!(answer.code == "epoch_signed", "{answer:?}");
     wait_osaka(&mut cluster).await?;
     let node = cluster.voters().await?.remove(0);
-    let before = count_zeros(&node, &format!("{:#x}", height - 1)).await;
+    let before = checks::follows_osaka(&node, &format!("{:#x}", height - 1)).await;
     ensure!(
         before.is_err(),
         "block {height} is not the first: {before:?}"
@@ -74,15 +58,7 @@ async fn a_running_chain_activates_a_fork() -> anyhow::Result<()> {
 
     // The node that takes the seat learns of the fork from the state.
     let gone = cluster.validators().await?[1].clone();
-    processes::signal(cluster.pid(&gone)?, Signal::TERM)?;
-    let present = &cluster;
-    wait::until("another validator", SOON, async || {
-        let now = present.validators().await?;
-        ensure!(now.len() == 4 && !now.contains(&gone), "{now:?}");
-        Ok(())
-    })
-    .await?;
-    cluster.wait_healthy(4, SOON).await?;
+    cluster.replace_validator(&gone).await?;
     wait_osaka(&mut cluster).await?;
     cluster.nothing_lost(traffic).await?;
     cluster.finish().await
