@@ -172,10 +172,10 @@ impl GenesisTemplate {
     /// Sets `oldestRelease` to this program's release, unless the template allows an older one.
     #[must_use]
     pub fn preferring_newest_release(mut self) -> Self {
-        if !self.allows_release_0_5() {
+        if let Some(oldest_release) = self.oldest_release_of_new_chain() {
             self.axolotl_fields
                 .entry("oldestRelease")
-                .or_insert(json!(OldestRelease::NEWEST));
+                .or_insert(json!(oldest_release));
         }
         self
     }

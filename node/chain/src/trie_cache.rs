@@ -263,7 +263,38 @@ impl CachedCheckpointState {
             }
             return Ok(());
         }
+        self.load_bucket(bucket_key, scan_store, visit)
+    }
 
+    /// Returns the value of a key whose bucket is not cached, and caches the bucket. `scan_store`
+    /// visits the leaves between two keys.
+    fn find_in_store<V: LeafValue>(
+        &self,
+        bucket_key: BranchKey,
+        key: &B256,
+        scan_store: impl FnOnce(B256, B256, &mut dyn FnMut(B256, V)) -> Result<(), StateError>,
+    ) -> Result<Option<V>, StateError> {
+        let (lo, hi) = bucket_key.range();
+        let mut found = None;
+        self.load_bucket(
+            bucket_key,
+            |visit| scan_store(lo, hi, visit),
+            &mut |leaf_key, value| {
+                if leaf_key == *key {
+                    found = Some(value);
+                }
+            },
+        )?;
+        Ok(found)
+    }
+
+    /// Visits the leaves under a prefix by `scan_store`, and caches them if they form a bucket.
+    fn load_bucket<V: LeafValue>(
+        &self,
+        bucket_key: BranchKey,
+        scan_store: impl FnOnce(&mut dyn FnMut(B256, V)) -> Result<(), StateError>,
+        visit: &mut dyn FnMut(B256, V),
+    ) -> Result<(), StateError> {
         // Only a range of at most `BUCKET_LEAVES` leaves is cached. Stop collecting after one more
         // than that, which is enough to tell that the range is too large.
         let mut leaves = Vec::with_capacity(BUCKET_LEAVES as usize + 1);
@@ -333,34 +364,26 @@ impl FlatState for CachedCheckpointState {
         match self.locate(None, key)? {
             LeafLocation::Cached(bucket) => Ok(value_in(&bucket, key)),
             LeafLocation::Uncached(bucket_key) => {
-                let (lo, hi) = bucket_key.range();
-                let mut found = None;
-                self.accounts_from(lo, hi, &mut |leaf_key, account| {
-                    if leaf_key == *key {
-                        found = Some(*account);
-                    }
-                })?;
-                Ok(found)
+                self.find_in_store(bucket_key, key, |lo, hi, visit| {
+                    self.checkpoint_state
+                        .accounts_from(lo, hi, &mut |key, account| visit(key, *account))
+                })
             }
             LeafLocation::Store => self.checkpoint_state.account(key),
         }
     }
 
     fn storage(&self, account: &B256, slot: &B256) -> Result<U256, StateError> {
-        match self.locate(Some(*account), slot)? {
-            LeafLocation::Cached(bucket) => Ok(value_in(&bucket, slot).unwrap_or_default()),
+        let value = match self.locate(Some(*account), slot)? {
+            LeafLocation::Cached(bucket) => value_in(&bucket, slot),
             LeafLocation::Uncached(bucket_key) => {
-                let (lo, hi) = bucket_key.range();
-                let mut found = U256::ZERO;
-                self.storage_from(account, lo, hi, &mut |leaf_key, value| {
-                    if leaf_key == *slot {
-                        found = value;
-                    }
-                })?;
-                Ok(found)
+                self.find_in_store(bucket_key, slot, |lo, hi, visit| {
+                    self.checkpoint_state.storage_from(account, lo, hi, visit)
+                })?
             }
-            LeafLocation::Store => self.checkpoint_state.storage(account, slot),
-        }
+            LeafLocation::Store => return self.checkpoint_state.storage(account, slot),
+        };
+        Ok(value.unwrap_or_default())
     }
 
     fn code(&self, hash: &B256) -> Result<Option<Bytes>, StateError> {

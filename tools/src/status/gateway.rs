@@ -114,7 +114,9 @@ impl GatewayStatus {
 
     /// Probes a gateway of this machine, with or without TLS.
     pub(crate) async fn local(address: SocketAddr, timeout: Duration) -> anyhow::Result<Self> {
-        Self::probe_local(address, READINESS_PATH, timeout).await
+        let http = client_with_token(TlsTrust::Everybody, None, timeout)?;
+        let (url, response) = get_local(&http, address, READINESS_PATH).await;
+        Ok(Self::new(&http, url.trim_end_matches(READINESS_PATH), response).await)
     }
 
     /// Probes like [`Self::local`], but counts a gateway as ready only if one of its nodes is too.
@@ -123,24 +125,17 @@ impl GatewayStatus {
         if !status.is_ready() {
             return Ok(status);
         }
-        Self::probe_local(address, NODE_READINESS_PATH, timeout).await
-    }
 
-    async fn probe_local(
-        address: SocketAddr,
-        path: &str,
-        timeout: Duration,
-    ) -> anyhow::Result<Self> {
         let http = client_with_token(TlsTrust::Everybody, None, timeout)?;
-        let (url, response) = get_local(&http, address, path).await;
+        let (url, response) = get_local(&http, address, NODE_READINESS_PATH).await;
 
         // Earlier releases have only the ordinary probe.
         let is_path_unknown =
             matches!(&response, Ok(response) if response.status() == StatusCode::NOT_FOUND);
-        if is_path_unknown && path != READINESS_PATH {
-            return Box::pin(Self::local(address, timeout)).await;
+        if is_path_unknown {
+            return Ok(status);
         }
-        Ok(Self::new(&http, url.trim_end_matches(path), response).await)
+        Ok(Self::new(&http, url.trim_end_matches(NODE_READINESS_PATH), response).await)
     }
 
     /// Probes a gateway, and verifies its certificate as a client would.

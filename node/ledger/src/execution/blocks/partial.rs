@@ -237,7 +237,9 @@ struct EncodedBlockSize {
 impl EncodedBlockSize {
     /// Counts more transactions of `draft`, and checks that the block is not too long with them.
     fn add(&mut self, draft: &Block, transactions: &[Tx]) -> Result<(), InvalidBlock> {
-        self.transaction_bytes += list_payload(transactions.iter().map(|tx| &tx.raw()[..]));
+        for transaction in transactions {
+            self.transaction_bytes += transaction.encoded_len();
+        }
         self.check(self.body_bytes(draft) + self.received_header_bytes)
     }
 
