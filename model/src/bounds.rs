@@ -149,8 +149,8 @@ pub const STAGING: RecoveryModelBounds = RecoveryModelBounds {
     ..BASELINE
 };
 
-/// Two recoveries in a row at one height: two blocks, two rounds in both epochs, and old members
-/// that sealed without a received statement are members of the new epoch.
+/// Two recoveries in a row at one height: two blocks, two rounds in the first epoch and one in the
+/// second. Old members that sealed without a received statement are members of the new epoch.
 pub const EPOCHS: RecoveryModelBounds = RecoveryModelBounds {
     name: "epochs",
     learner_count: 1,
@@ -163,8 +163,8 @@ pub const EPOCHS: RecoveryModelBounds = RecoveryModelBounds {
     ..BASELINE
 };
 
-/// A planned record in flight: two heights, two rounds, two blocks; block 2 of the first height
-/// swaps a member for a learner.
+/// A planned record in flight: two heights with one round each, and two blocks. Block 2 of the
+/// first height swaps a member for a learner.
 pub const PLANNED: RecoveryModelBounds = RecoveryModelBounds {
     name: "planned record in flight",
     learner_count: 1,
