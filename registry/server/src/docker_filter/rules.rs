@@ -230,14 +230,10 @@ pub(super) fn container(
         _ => FREE_CONTAINER_FIELDS.contains(&name),
     })?;
 
-    // Without a network mode, the engine would attach the container to its default bridge.
-    let host = body
-        .get("HostConfig")
-        .and_then(Value::as_object)
-        .filter(|host| host.get("NetworkMode").is_some_and(|mode| mode == network))
-        .ok_or_else(|| DockerCallDenial::Field {
-            field: "NetworkMode".to_owned(),
-        })?;
+    let mut volumes = Vec::new();
+    let Some(host) = body.get("HostConfig").and_then(Value::as_object) else {
+        return Ok(volumes);
+    };
 
     // These lists replace the engine's defaults, so an empty one would expose the paths that the
     // engine hides from containers.
@@ -261,9 +257,10 @@ pub(super) fn container(
         }
     }
 
-    let mut volumes = Vec::new();
     check_fields(host, |name, value| match name {
-        "MaskedPaths" | "NetworkMode" | "ReadonlyPaths" => true,
+        "MaskedPaths" | "ReadonlyPaths" => true,
+        // The field may be absent: the container through which a key is destroyed has none.
+        "NetworkMode" => value == network,
         "Runtime" => value == "runc",
         "IpcMode" => value == "private",
         "LogConfig" => is_object_of(value, |name, value| match name {
