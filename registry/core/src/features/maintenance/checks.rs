@@ -3,9 +3,11 @@
 //! The last two checks rely only on heartbeats and probes that are newer than the operator's
 //! request: a machine that has just been switched off looks healthy for some seconds.
 
+use std::time::Duration;
+
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{NodeState, Notice},
+    registry_api::{Heartbeat, NodeState, Notice, SILENT_HEIGHTS},
 };
 
 use super::{
@@ -36,6 +38,9 @@ use crate::{
     mutant,
     types::replicas::{ControlPlane, EtcdMember, EtcdMemberHealth},
 };
+
+/// Votes that are missing for less time may merely come from a distant validator.
+const VOTE_OVERDUE_AFTER: Duration = Duration::from_secs(1);
 
 /// Everything that the checks read, at one moment.
 pub(crate) struct ZoneCheck<'a> {
@@ -426,8 +431,41 @@ impl ZoneCheck<'_> {
             .iter()
             .find(|seat| seat.member.public_key == node.record.public_key)
         {
-            Some(seat) => seat.condition.is_voting(),
+            Some(seat) => seat.condition.is_voting() && !self.are_votes_overdue(seat),
             None => candidates::stage(node, self.health(node)) == CandidateStage::Ready,
         }
+    }
+
+    /// Returns whether the other validators still await a vote of one that has missed blocks.
+    ///
+    /// After a short absence a validator does not count as silent yet, but soon would on an idle
+    /// chain. Its maintenance would end, and a moment later it would be shown as not voting.
+    fn are_votes_overdue(&self, seat: &Seat) -> bool {
+        let kernel = &self.cluster.kernel;
+        let misses_votes = |beat: &Heartbeat| {
+            beat.received_votes.iter().any(|report| {
+                let missing_for = report.votes_missing_for_ms.map(Duration::from_millis);
+                let heights_behind = beat.height.0.saturating_sub(report.last_vote_height.0);
+                report.validator == seat.member.public_key
+                    && missing_for >= Some(VOTE_OVERDUE_AFTER)
+                    && heights_behind >= SILENT_HEIGHTS
+            })
+        };
+
+        let observed = &self.healing_dependencies.observed;
+        let reporters = observed
+            .seats
+            .iter()
+            .filter_map(|other| kernel.nodes.by_key(&other.member.public_key))
+            .filter(|other| self.is_heard(other))
+            .filter_map(|other| other.volatile.last_heartbeat.as_ref())
+            .filter(|(_, beat)| misses_votes(beat));
+
+        // A few faulty validators must not be able to keep a zone reserved.
+        let tolerated_faults = observed
+            .seats
+            .len()
+            .saturating_sub(observed.current_quorum());
+        reporters.count() > tolerated_faults
     }
 }

@@ -7,6 +7,7 @@ use axolotl_common::{
         MaintenancePhase, ReplicaStatus, STORE_DEGRADED,
     },
 };
+use serde_json::json;
 
 use crate::{
     inputs::tests::{
@@ -209,6 +210,27 @@ fn starting_or_ending_maintenance_waits_for_heartbeats_newer_than_the_request() 
     end(&mut site, 3);
     site.input(|core, at| core.reconciler().plan(at));
     assert_eq!(waiting(&mut site), "nodes_away");
+}
+
+#[test]
+fn maintenance_ends_only_once_the_votes_of_a_briefly_absent_validator_arrive_again() {
+    let mut disk = disk();
+    let mut site = site(&mut disk, &USUAL[..4]);
+    begin(&mut site, 3);
+    settle(&mut site);
+
+    let missed =
+        json!({ "validator": key(4).public(), "height": 0, "age_ms": 7_000, "missing_ms": 7_000 });
+    let report = json!({ "votes": [missed] });
+    site.reports = [(2, report.clone()), (3, report)].into();
+    end(&mut site, 3);
+    settle(&mut site);
+    assert_eq!(waiting(&mut site), "nodes_away");
+
+    // One validator's word is not enough.
+    site.reports.remove(&2);
+    settle(&mut site);
+    assert_eq!(phase(&mut site), None);
 }
 
 #[test]
