@@ -77,10 +77,18 @@ fn advice(state: &KernelState, deployment: &HealingDependencies<'_>, now: Now) -
         )
     });
 
+    // Validators that have just returned are missing for the recovery until its next step.
+    let observed = &deployment.observed;
+    let voters = observed
+        .seats
+        .iter()
+        .filter(|seat| seat.condition.is_voting());
+    let lacks_quorum = voters.count() < observed.current_quorum();
+
     match (remedy(state, deployment, now), recovery_advice, inhibitor) {
         (.., Some(inhibitor @ Inhibitor::ShutDown)) => inhibitor.into(),
         (_, Some(advice), _) if is_specific(&advice) => advice,
-        (HaltRemedy::CheckNetwork, Some(advice), _) => advice,
+        (HaltRemedy::CheckNetwork, Some(advice), _) if lacks_quorum => advice,
         (HaltRemedy::CheckNetwork, _, Some(inhibitor @ Inhibitor::SignerDown { .. }))
             if deployment.observed.recovery.is_some() =>
         {

@@ -37,9 +37,11 @@ pub(super) async fn follow_advice(
                 .chain_halt
                 .and_then(|halt| halt.advice)
                 .context("no halt is reported")?;
-            let waits = status
-                .recovery
-                .is_some_and(|recovery| recovery.phase == RecoveryPhase::Waiting);
+            let voters = status.nodes.values().filter(|node| node.is_voting);
+            let waits = voters.count() < status.quorum
+                && status
+                    .recovery
+                    .is_some_and(|recovery| recovery.phase == RecoveryPhase::Waiting);
             ensure!(
                 waits
                     && advice.code != "await_nodes"

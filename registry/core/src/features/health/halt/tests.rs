@@ -147,3 +147,19 @@ fn the_halt_advice_does_not_suggest_starting_validators_that_are_unfit_to_vote()
         assert_eq!(advice(&after_a_minute(site)).code, "restore");
     });
 }
+
+#[test]
+fn validators_that_have_just_returned_are_not_called_missing() {
+    on_halting_site(&[1, 2, 3, 4], |site| {
+        let all = site.running.clone();
+        site.running.retain(|node, _| *node == 4);
+        let recovery = after_a_minute(site).recovery.unwrap();
+        assert_eq!(recovery.summary.code, "too_few");
+
+        // The status is read before the recovery's next step.
+        site.running = all;
+        site.pass(5);
+        let status = site.input(|core, at| core.monitoring().status(at, Vec::new(), Vec::new()));
+        assert_eq!(advice(&status).code, "check_network");
+    });
+}
