@@ -658,41 +658,73 @@ fn a_node_restarted_for_an_upgrade_stays_a_candidate_for_the_validator_set() {
     assert!(candidates(&state).is_empty());
 }
 
+/// Returns the record that the registration of a node's key would store.
+fn try_register(
+    state: &Cluster,
+    node: u8,
+    requested_label: Option<NodeId>,
+    token_rights: Option<AdmissionTokenRights>,
+) -> NodeRecord {
+    let request = RegisterRequest {
+        requested_node_id: requested_label,
+        wants_first_genesis_seat: false,
+        role: Role::Validator,
+        volume_id: VolumeId([node; 16]),
+        node_start_count: 1,
+        random_run_id: ProcessId([node; 16]),
+        genesis_hash: None,
+        next_block_epoch: None,
+        p2p_addresses: vec![format!("/dns4/node{node}/tcp/50051")],
+        http_url: format!("http://node{node}:8080"),
+        rpc_url: format!("http://node{node}:8545"),
+        software_version: String::new(),
+        zone: None,
+        supported_versions: SupportedVersions::default(),
+    };
+    let caller = RegistrationCaller {
+        key: key(node).public(),
+        request_counter: 1,
+        token_rights,
+        requested_at_wall_ms: 1,
+    };
+    let registered = registration::register(&state.kernel, AT, &caller, &request);
+    registered.unwrap().record
+}
+
 #[test]
 fn a_validator_missing_from_the_store_registers_under_its_label_in_the_epoch_record() {
     let mut state = state(4);
     // The store is a copy from before node3 came; another process of the registry's runs it.
     state.kernel.nodes.forget(&NodeId::numbered(3));
-    let request = RegisterRequest {
-        requested_node_id: None,
-        wants_first_genesis_seat: false,
-        role: Role::Validator,
-        volume_id: VolumeId([3; 16]),
-        node_start_count: 1,
-        random_run_id: ProcessId([3; 16]),
-        genesis_hash: None,
-        next_block_epoch: None,
-        p2p_addresses: vec!["/dns4/node3/tcp/50051".to_owned()],
-        http_url: "http://node3:8080".to_owned(),
-        rpc_url: "http://node3:8545".to_owned(),
-        software_version: String::new(),
-        zone: None,
-        supported_versions: SupportedVersions::default(),
-    };
     for grant in [
         None,
         Some(AdmissionTokenRights::Instance(NodeId::numbered(2))),
     ] {
-        let caller = RegistrationCaller {
-            key: key(3).public(),
-            request_counter: 1,
-            token_rights: grant,
-            requested_at_wall_ms: 1,
-        };
-        let registered = registration::register(&state.kernel, AT, &caller, &request).unwrap();
-        let record = registered.record;
+        let record = try_register(&state, 3, None, grant);
         assert_eq!((record.label, record.node_number), (NodeId::numbered(3), 3));
     }
+}
+
+#[test]
+fn a_newcomer_keeps_no_validator_from_registering_with_an_older_store() {
+    let mut state = state(4);
+    let labels = Vec::from_iter(state.kernel.nodes.all().keys().cloned());
+    for label in labels.iter().filter(|label| label.number() > Some(3)) {
+        state.kernel.nodes.forget(label);
+    }
+    let newcomer = try_register(&state, 9, None, Some(AdmissionTokenRights::Connect));
+    assert_eq!(newcomer.label, NodeId::numbered(5));
+
+    // Had the store not known the validators yet, it would have chosen the label of one.
+    let label = NodeId::numbered(4);
+    let namesake = NodeRecord {
+        label: label.clone(),
+        node_number: 4,
+        ..newcomer
+    };
+    state.kernel.nodes.apply_record(namesake, Some(AT));
+    let validator = try_register(&state, 4, Some(label), None);
+    assert_eq!(validator.label, NodeId::numbered(5));
 }
 
 #[test]

@@ -11,7 +11,7 @@
 //! | known, other volume or lower incarnation | any | refused |
 //! | known, but another process with it is alive, or has an incarnation that is not lower | any | refused, with a signed proof |
 //! | unknown, without a token | any | refused, unless an owner has endorsed it or registration is open |
-//! | unknown to this store, but in an epoch record | any | its label in that record |
+//! | unknown to this store, but in an epoch record | any | its label in that record, or `node{max+1}` if another key has that |
 //! | unknown | none requested | `node{max+1}` |
 //! | unknown | free | as requested |
 //! | unknown | of another key that is alive | refused |
@@ -403,12 +403,12 @@ fn admit_new_key(
 
     // If the store is older than the chain, an epoch record may name a key that never registered
     // here. Keep the label from that record, because the validators know the node by it.
-    let label_in_chain = state
+    let recorded_label = state
         .membership
         .chain()
-        .and_then(|chain| chain.label_of(&record.public_key, record.volume_id))
-        .filter(|label| !nodes.contains_key(*label));
-    let next_number = state.highest_node_number() + 1;
+        .and_then(|chain| chain.label_of(&record.public_key, record.volume_id));
+    let label_in_chain = recorded_label.filter(|label| !nodes.contains_key(*label));
+    let next_number = next_node_number(state);
     let free_label = label_in_chain
         .cloned()
         .unwrap_or_else(|| NodeId::numbered(next_number));
@@ -432,6 +432,14 @@ fn admit_new_key(
         }
     } else if let Some(label) = label_in_chain {
         (label.clone(), NodeLabelAssignment::Unchanged)
+    } else if let Some(taken) = recorded_label {
+        // This store gave the label away before it learnt of the record. Refusing the validator
+        // would keep it out of every takeover and recovery.
+        let origin = NodeLabelAssignment::NumberTaken {
+            label: free_label.clone(),
+            requested: taken.clone(),
+        };
+        (free_label, origin)
     } else {
         label_for_request(
             state,
@@ -459,6 +467,20 @@ fn admit_new_key(
         label_assignment: label_origin,
         has_record_changed: true,
     })
+}
+
+/// Returns a number that no node has had. The validators count even if they have not registered
+/// with this store yet: a newcomer with the label of one could not get a seat beside it.
+fn next_node_number(state: &KernelState) -> u64 {
+    let chain = state.membership.chain();
+    let validators = chain
+        .into_iter()
+        .flat_map(|chain| chain.validators_in_force.members());
+    let highest = validators
+        .filter_map(|member| member.node_id.number())
+        .filter(|number| *number < MAX_NODE_NUMBER)
+        .fold(state.highest_node_number(), u64::max);
+    highest + 1
 }
 
 /// Returns the record of the key that an instance ran so far, marked as superseded by `successor`.
