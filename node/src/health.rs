@@ -50,7 +50,12 @@ fn observe(health: &NodeHealthSources, status: &NodeSelfStatus) -> NodeObservati
     let node = &*health.node;
     let head = node.chain.head();
     let set = &head.next_block_validators;
-    let unready = health.readiness.borrow().unready_reason();
+    let unready = match &*health.readiness.borrow() {
+        // The published readiness trails the node's own. A gateway may already use a node that it
+        // still calls unready.
+        Readiness::Starting(_) if status.is_ready_for_transactions => None,
+        published => published.unready_reason(),
+    };
     let outlook = health
         .registry_status_poller
         .as_ref()
