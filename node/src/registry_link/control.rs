@@ -255,7 +255,8 @@ async fn read_stream(
         .await
     {
         Ok(opened) => opened,
-        Err(error @ RegistryCallError::Refused(_)) => {
+        // The registration logs why the node is unknown. A warning for each attempt would bury that.
+        Err(error @ RegistryCallError::Refused(_)) if !error.unknown_node() => {
             tracing::warn!(%error, "no control stream; retrying");
             return Ok(ControlStreamOutcome::StreamEnded(error.into()));
         }

@@ -376,6 +376,7 @@ async fn apply_updates(
     heartbeat_trigger: Arc<Notify>,
 ) -> anyhow::Result<()> {
     let mut looked_up_epochs = Vec::new();
+    let mut logged_epoch = None;
     while let Some(update) = updates.recv().await {
         match update {
             PresenceUpdate::Registered(response) => {
@@ -390,7 +391,9 @@ async fn apply_updates(
             }
             PresenceUpdate::NewerEpoch(epoch) => {
                 node.state_sync_trust.note_registry_epoch(epoch);
-                tracing::info!(%epoch, "the registry reports a newer epoch; sync will fetch it");
+                if logged_epoch.replace(epoch) != Some(epoch) {
+                    tracing::info!(%epoch, "the registry reports a newer epoch; sync will fetch it");
+                }
             }
             PresenceUpdate::Answered(health) => {
                 node.engine.deliver_frontier_proofs(
