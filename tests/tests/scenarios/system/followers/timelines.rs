@@ -106,6 +106,10 @@ async fn restoring_a_chain_to_an_earlier_height_stops_two_chained_followers_and_
     load::transact(&clients[1], FUNDED, START).await?;
     for follower in &followers {
         follower.answers_like(&gateway).await?;
+    }
+
+    // The second follower is ready only while the first one runs.
+    for follower in &followers {
         follower.stop().await?;
     }
     shell.run("down").await?;
