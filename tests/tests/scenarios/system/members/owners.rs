@@ -50,6 +50,10 @@ impl Owners {
         let file = machines.home_of(REGISTRY).join("chain.json");
         let mut template: Value = serde_json::from_slice(&fs::read(&file)?)?;
         template["axolotl"]["timing"] = json!({ "emptyBlockIntervalMs": 1_000 });
+        if fields["oldestRelease"] == "0.6" {
+            let settings = template["axolotl"].as_object_mut();
+            settings.context("no settings")?.remove("developmentMode");
+        }
         for (name, value) in fields.as_object().context("no object")? {
             template["axolotl"][name] = value.clone();
         }
