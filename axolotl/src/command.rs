@@ -337,7 +337,9 @@ impl Command {
             Self::Wallet(args) => axolotl_client::wallet::run(args),
             Self::Verify(args) => tools::proof::verify(&args),
             Self::Keys(args) => tools::keys::run(args),
-            Self::Genesis(args) => axolotl_genesis::run(args),
+            Self::Genesis(args) => {
+                axolotl_genesis::run(args, &|named| locate::rpc_endpoint(named, sources))
+            }
             Self::Snapshot(args) => tools::snapshot::run(args, sources),
             Self::Conflict(args) => tools::conflict::run(args),
             Self::Completions(args) => completions::run(args),

@@ -205,6 +205,8 @@ impl BackupArgs {
             None => &self.chain,
             Some(BackupCommand::StartOver(args)) => &args.chain,
             Some(BackupCommand::Disown(args)) => &args.chain,
+            Some(BackupCommand::List(args)) if !args.names_backup() => &self.chain,
+            Some(BackupCommand::Verify(args)) if !args.common.names_backup() => &self.chain,
             Some(_) => return None,
         };
 

@@ -20,6 +20,7 @@ use axolotl_service::{
 };
 
 use axolotl_settings::{Role, SettingSource, SettingSources, SettingValue};
+use axolotl_storage::DataDir;
 use clap::Args;
 
 use self::search::ChainSearch;
@@ -144,6 +145,14 @@ impl ChainArgs {
         if is_named_twice {
             bail!(UsageError(NAMED_TWICE.to_owned()));
         }
+
+        let belongs_to_node = matches!(DataDir::genesis_hash_in(directory), Ok(Some(_)));
+        if belongs_to_node && purpose == ChainSearchPurpose::Read {
+            bail!(UsageError(format!(
+                "--data-dir: {} belongs to a node, not to a registry; ask the node with `axolotl status --node URL`, at its HTTP_PORT",
+                directory.display()
+            )));
+        }
         Ok(LocalChain::in_data_dir(directory).into())
     }
 
@@ -233,6 +242,25 @@ pub(crate) fn rpc(args: &RpcArgs, sources: &SettingSources) -> anyhow::Result<Js
     };
     let target = search.run()?;
     rpc_at(&target, &args.endpoint, sources)
+}
+
+/// Returns the JSON-RPC endpoint of the chain, for a command that has a client of its own.
+///
+/// # Errors
+/// When the chain is ambiguous or stopped, or the URL is invalid.
+pub fn rpc_endpoint(args: &EndpointArgs, sources: &SettingSources) -> anyhow::Result<EndpointArgs> {
+    check_url("--rpc", &args.rpc_url)?;
+
+    let mut endpoint = args.clone();
+    match ChainArgs::of_settings(sources).find(sources, ChainSearchPurpose::Rpc)? {
+        LocatedChain::Url { url } => endpoint.rpc_url = url,
+        LocatedChain::Local(chain) => {
+            let (url, chain_token_file) = chain.endpoint()?;
+            endpoint.rpc_url = url;
+            endpoint.token.rpc_token_file = endpoint.token.rpc_token_file.or(chain_token_file);
+        }
+    }
+    Ok(endpoint)
 }
 
 /// Returns a JSON-RPC client of a chain that was already found.

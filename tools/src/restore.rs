@@ -72,8 +72,8 @@ pub struct RestoreArgs {
     /// Also use this data directory of a surviving node; repeat for each.
     #[arg(id = "disk", long = "disk", value_name = "DIR")]
     surviving_data_dirs: Vec<PathBuf>,
-    /// Restart from this block, and drop all later ones. Repeating the command only finishes that restart, unless --timeline names
-    /// the timeline that it started.
+    /// Restart from this block, and drop all later ones. Repeating the command only finishes that restart. To restart from the
+    /// block once more, add --timeline with the timeline that the first restart began.
     #[arg(id = "height", long = "height", value_name = "N")]
     restart_from_height: Option<u64>,
     /// Restart from this timeline of `axolotl backup list` [default: the latest].

@@ -344,6 +344,7 @@ pub fn check_url(option: &str, url: &str) -> Result<(), UsageError> {
 pub(crate) fn not_an_address(option: &str, url: &str) -> UsageError {
     let example = match option {
         "--registry" => DEFAULT_REGISTRY_URL,
+        "--node" => "http://127.0.0.1:8080",
         _ => DEFAULT_RPC_URL,
     };
     let may_have_password = url.contains('@');

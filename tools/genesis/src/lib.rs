@@ -19,7 +19,7 @@ use std::{
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    options::{OutputArgs, parse_duration},
+    options::{EndpointArgs, OutputArgs, parse_duration},
     output::{self, UsageError},
     table,
     wallet::store::create_exclusive,
@@ -55,6 +55,9 @@ pub use self::{
     alloc::AllocArgs, import::ImportArgs, parameters::ParameterArgs, permissions::PermissionArgs,
     template::TemplateArgs, verify::VerifyArgs,
 };
+
+/// Returns the endpoint of the chain that the user means, which may be one on this machine.
+pub type FindChain<'a> = &'a dyn Fn(&EndpointArgs) -> anyhow::Result<EndpointArgs>;
 
 /// Arguments of `axolotl genesis`.
 #[derive(Args, Clone, Debug)]
@@ -296,12 +299,12 @@ pub struct FileArgs {
 ///
 /// # Errors
 /// When a document cannot be made or read; the message names all faults.
-pub fn run(args: GenesisArgs) -> anyhow::Result<ExitCode> {
+pub fn run(args: GenesisArgs, find_chain: FindChain<'_>) -> anyhow::Result<ExitCode> {
     match args.command {
         GenesisCommand::Make(args) => make(&args)?,
         GenesisCommand::Template(args) => template::run(*args)?,
         GenesisCommand::Import(args) => import::run(&args)?,
-        GenesisCommand::Verify(args) => return verify::run(&args),
+        GenesisCommand::Verify(args) => return verify::run(&args, find_chain),
         GenesisCommand::Show(args) => show(&args)?,
         GenesisCommand::Check(args) => check(&args)?,
     }

@@ -32,9 +32,12 @@ use self::{
     comparison::{ChainComparison, ComparedCounts, RpcAnswerDifference},
     sample::RandomSample,
 };
-use crate::import::{
-    begin_progress_step, for_each_key,
-    old_node::{ConnectionArgs, OldNode},
+use crate::{
+    FindChain,
+    import::{
+        begin_progress_step, for_each_key,
+        old_node::{ConnectionArgs, OldNode},
+    },
 };
 
 /// The most samples of each kind. They are in memory, and each costs a few calls.
@@ -112,7 +115,12 @@ struct VerificationReport {
 }
 
 /// Prints the report, and fails if there is a difference.
-pub(super) fn run(args: &VerifyArgs) -> anyhow::Result<ExitCode> {
+pub(super) fn run(args: &VerifyArgs, find_chain: FindChain<'_>) -> anyhow::Result<ExitCode> {
+    let args = &VerifyArgs {
+        endpoint: find_chain(&args.endpoint)?,
+        ..args.clone()
+    };
+
     let progress = output::long_bar(0).with_finish(ProgressFinish::AndClear);
     let report = verify(args, &progress);
     progress.finish_and_clear();

@@ -48,7 +48,7 @@ pub(super) struct InspectArgs {
 #[derive(Args, Clone, Debug)]
 pub(super) struct VerifyArgs {
     #[command(flatten)]
-    common: InspectArgs,
+    pub(super) common: InspectArgs,
     /// First record in the archive that its missing packs are lost for good, so that they are no
     /// fault. Deletes nothing.
     #[arg(long)]
@@ -65,6 +65,10 @@ enum InspectionDepth {
 }
 
 impl InspectArgs {
+    pub(super) fn names_backup(&self) -> bool {
+        self.backup_dir_or_url.is_some()
+    }
+
     /// Returns the backup's URL, and the arguments to open it with. If no backup is named, the URL
     /// and any secrets that are not given come from the settings.
     fn resolve(&self, sources: &SettingSources) -> Result<(BackupUrl, Self), UsageError> {

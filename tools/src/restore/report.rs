@@ -250,7 +250,7 @@ impl RestoreReport {
         match latest {
             Some((timeline, height)) if timeline > self.last_kept_block.timeline => {
                 loss += &format!(
-                    "; timeline {timeline}, which had reached block {height}, is given up"
+                    "; timeline {timeline}, which had reached block {height}, is given up with the transactions that only it has"
                 );
             }
             _ => {

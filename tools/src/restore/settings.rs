@@ -122,7 +122,7 @@ pub(super) fn apply(
         ..SettingsDraft::default()
     };
     let mut values_without_file = Vec::new();
-    let mut uses_backup = false;
+    let mut restored_names = BTreeSet::new();
     for setting in applicable_settings(saved, site, sources, is_trial)? {
         let new_url = backup_url.filter(|_| setting.name == "BACKUP_URL");
 
@@ -144,7 +144,7 @@ pub(super) fn apply(
             values_without_file.push((setting.name.as_str(), value));
         }
 
-        uses_backup = true;
+        restored_names.insert(setting.name.as_str());
         match new_url {
             Some(url) => draft.set(setting, resolve_path(setting, url)),
             None => draft.restore(saved, setting),
@@ -158,7 +158,7 @@ pub(super) fn apply(
             draft.settings_with_missing_files.join("\n  ")
         ))
     );
-    if !uses_backup {
+    if restored_names.is_empty() {
         return Ok(());
     }
 
@@ -181,8 +181,9 @@ pub(super) fn apply(
         && user_file.path != file
     {
         output::note(&format!(
-            "warning: {} lacks settings or files of the backup; the chain now uses {}, which has both",
+            "warning: {} lacks settings or files of the backup ({}); the chain now uses {}, which has both, so edit that from now on",
             user_file.path.display(),
+            Vec::from_iter(restored_names).join(", "),
             file.display()
         ));
     }

@@ -3,6 +3,7 @@
 use axolotl_client::output::Colour;
 use axolotl_common::{
     NodeId, Zone,
+    health::node::NodeFault,
     registry_api::{Notice, StatusCheckStrictness, StatusResponse, ZoneLossEffect},
 };
 use axolotl_registry_core::features::health::conditions::{self, ChainFault, raise};
@@ -29,6 +30,14 @@ pub(super) fn faults(
             .iter()
             .filter(|warning| conditions::policy(&warning.code).is_some());
         raised.extend(warnings_with_policy.cloned().map(raise));
+
+        // The registry knows nothing about the old history, so no other condition covers it.
+        let of_old_history = gateway
+            .warnings
+            .iter()
+            .filter(|warning| warning.code.starts_with("history_"))
+            .map(|why| NodeFault::GatewayWarning { why: why.clone() }.raise());
+        raised.extend(of_old_history);
     }
 
     raised

@@ -170,7 +170,7 @@ pub fn merge_audit_trails(kept: &StoreContents, others: &[StoreContents]) -> Sto
             .filter(|(_, event)| !known.contains(&identity(event)));
 
         for (key, event) in missing {
-            // Another timeline may have used the key for another entry. IDs are given anew later.
+            // Another timeline may have used the key for another entry. The ID does not matter.
             let mut free_key = key.clone();
             while merged.audit_trail.contains_key(&free_key) {
                 free_key.event_id += 1;

@@ -176,7 +176,7 @@ impl<'a> OldStateDownload<'a> {
             self.last_tried_method = method;
             if let Some(failure) = failures.last() {
                 if failure.is::<StateImportFault>() {
-                    self.note("The node cannot list its state: it lacks preimages");
+                    self.note("Trying another way, because the node lacks the preimages to list its state");
                 } else {
                     self.note(&format!("Trying another way, because {failure:#}"));
                 }

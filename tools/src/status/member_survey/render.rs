@@ -21,6 +21,9 @@ pub(crate) fn render(survey: &MemberSurvey, now: SystemTime, colours: bool) -> S
             .iter()
             .map(|condition| describe(condition, colours)),
     );
+    if conditions.is_empty() {
+        lines.push(Colour::Green.paint("No problems found", colours));
+    }
 
     let newest = survey.newest();
     let view = newest.and_then(|status| status.chain_view.as_deref());

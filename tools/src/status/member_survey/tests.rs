@@ -48,12 +48,13 @@ fn a_node_that_does_not_answer_fails_the_check_beside_a_healthy_one() {
     let survey = survey([node(1, &json!({})), down]);
 
     assert_eq!(failed_checks(&survey), ["no_status"]);
+    assert!(!render(&survey, UNIX_EPOCH, false).contains("No problems"));
 }
 
 #[test]
 fn a_version_0_6_node_is_checked_by_its_status_with_a_note_on_what_it_does_not_report() {
     let healthy = survey([node(1, &json!({}))]);
-    assert_eq!(healthy.conditions(), []);
+    assert!(render(&healthy, UNIX_EPOCH, false).starts_with("No problems found\n"));
     assert!(render(&healthy, UNIX_EPOCH, false).contains("0.6.0 does not report spares"));
 
     let silent = survey([node(1, &json!({ "voting": false }))]);

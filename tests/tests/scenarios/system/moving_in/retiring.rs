@@ -127,11 +127,20 @@ async fn a_file_copy_of_the_old_chains_history_is_served_after_the_old_node_is_d
     let blocks = paths.find(|path| path.extension().is_some_and(|name| name == "zst"));
     let blocks = blocks.context("no file of blocks")?;
     let mut bytes = fs::read(&blocks)?;
+    fs::remove_file(&blocks)?;
+    wait::until("the strict check to miss the file", START, async || {
+        let check = "status --check --strict";
+        moved.new.refuses(check, "the gateway warns").await
+    })
+    .await?;
+
+    // Without --rpc, the command finds the chain by its home.
     bytes[100] ^= 1;
     fs::write(&blocks, bytes)?;
-    moved
-        .new
-        .refuses(&moved.verify_line(), "is damaged")
-        .await?;
+    let verify = format!("genesis verify --history {}", moved.history_url);
+    moved.new.refuses(&verify, "is damaged").await?;
+
+    let of_node = "status --data-dir chain/nodes/node1/data";
+    moved.new.refuses(of_node, "belongs to a node").await?;
     moved.finish().await
 }

@@ -41,6 +41,41 @@ async fn timelines(shell: &Shell) -> anyhow::Result<Vec<Value>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_restore_is_undone_with_the_settings_that_the_home_remembers() -> anyhow::Result<()> {
+    let shell = Shell::new()?;
+    let (archive, password) = (shell.path("archive"), shell.path("pass"));
+    let settings = format!(
+        "BACKUP_URL={}\nBACKUP_PASSWORD_FILE={}\n{QUICK_BLOCKS}\n",
+        archive.display(),
+        password.display()
+    );
+    fs::write(shell.path("chain.env"), settings)?;
+    let gateway = shell.up("", "--nodes 1 --config chain.env").await?;
+    let early = shell.archive_transfer(&gateway).await?;
+    let late = shell.archive_transfer(&gateway).await?;
+
+    shell.run("down").await?;
+    let mistake = format!("restore --height {} {CONSENTS}", early.block_number);
+    shell.run(&mistake).await?;
+    check_gone(&gateway, &late).await?;
+    shell.archive_transfer(&gateway).await?;
+
+    shell.run("down").await?;
+    let listed = shell.json("backup list").await?;
+    let timeline_count = listed["timelines"].as_array().map(Vec::len);
+    ensure!(timeline_count == Some(2), "{listed}");
+    let plan = shell.run("restore --timeline 0 --dry-run").await?;
+    ensure!(plan.contains("the transactions that only it has"), "{plan}");
+    shell
+        .run(&format!("restore --timeline 0 {CONSENTS}"))
+        .await?;
+    check_served(&gateway, &[early, late]).await?;
+
+    shell.run("down").await?;
+    shell.0.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_restore_discards_newer_transactions_only_if_given_an_explicit_timeline_flag()
 -> anyhow::Result<()> {
     let shell = Shell::new()?;
