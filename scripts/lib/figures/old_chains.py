@@ -2,6 +2,7 @@
 
 import filecmp
 import hashlib
+import json
 import os
 import resource
 import shutil
@@ -130,6 +131,27 @@ def megabytes(directory: Path) -> float:
     return sum(path.stat().st_size for path in directory.rglob("*.age")) / 1e6
 
 
+def add_base(chain: Chain, archive: Path, password: Path) -> int:
+    """Adds a base snapshot to an archive, packs the blocks up to it, and returns its height."""
+    # `backup` adds to a directory only if that holds an archive already.
+    if not archive.exists():
+        with chain.archiver(archive, password):
+            until("a first base", lambda: (status().get("archive") or {}).get("height"), 0.1, BACKFILL_TIMEOUT_S)
+    report = chain.run("backup", archive, "--password-file", password, "--cpu-percent", 100, "--max-rate", "1g", "--keep", 8, "--json")
+    return int(json.loads(report)["height"])
+
+
+def packed_history(chain: Chain) -> tuple[float, int]:
+    """Starts a stopped chain, and archives it. Returns the bytes of its history in the archive, and the number of those blocks."""
+    archive, password = chain.directory / "archive", chain.directory / "password"
+    password.write_text("the password of a benchmark\n")
+    chain.start(settings={"BACKUP_PASSWORD_FILE": str(password)})
+    blocks = add_base(chain, archive, password)
+    size = 1e6 * megabytes(archive / "packs")
+    shutil.rmtree(archive)
+    return size, blocks
+
+
 def answers() -> bool:
     try:
         return height() > 0
@@ -140,15 +162,12 @@ def answers() -> bool:
 def archive_and_restore(chain: Chain, name: str, blocks: int) -> Iterator[tuple[str, float]]:
     def base() -> float:
         before = commands_cpu() + cpu_seconds(voters())
-        chain.run("backup", archive, "--password-file", password, "--cpu-percent", 100, "--max-rate", "1g", "--keep", 8)
+        add_base(chain, archive, password)
         return commands_cpu() + cpu_seconds(voters()) - before
 
     archive, password = chain.directory / f"archive-{blocks}", chain.directory / "password"
     password.write_text("the password of a benchmark\n")
     start_old(chain, blocks, 2, BACKUP_PASSWORD_FILE=str(password))
-    # `backup` adds to a directory only if that holds an archive already.
-    with chain.archiver(archive, password):
-        until("a first base", lambda: (status().get("archive") or {}).get("height"), 0.1, BACKFILL_TIMEOUT_S)
     base()
     before = megabytes(archive)
     yield f"{name}, CPU of a further base, s", base()

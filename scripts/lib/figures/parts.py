@@ -51,7 +51,7 @@ from .followers import followers
 from .gas import gas, period, slots
 from .large_state import account, start_large
 from .migration import migration
-from .old_chains import adopt_filled, backfill, restore
+from .old_chains import adopt_filled, backfill, packed_history, restore
 from .replay import replay
 
 Figures = Iterator[tuple[str, float]]
@@ -262,21 +262,23 @@ def disk_after(chain: Chain, transactions: int, rate: int, *workload: object) ->
 
 
 def disk(chain: Chain) -> Figures:
-    """bytes on a node's disk for a transfer, after 300,000: all, permanent and temporary"""
+    """bytes on a node's disk for a transfer, after 300,000: all, permanent and temporary; and in the archive"""
     # Two slow cores sustain this rate.
     nodes = disk_after(chain, 300_000, 1000)
     yield "Disk of a node, bytes a transfer", mean(node["bytes"] / node["transactions"] for node in nodes)
     for name, prefixes in (("Permanent", PERMANENT), ("Temporary", TEMPORARY)):
         yield f"{name}, bytes a transfer", mean(stored_bytes(node, prefixes) / node["transactions"] for node in nodes)
+    yield "Archived, bytes a transfer", packed_history(chain)[0] / nodes[0]["transactions"]
 
 
 def growth(chain: Chain) -> Figures:
-    """permanent bytes on a node's disk for an ERC-20 transfer, after 60,000, and for an empty block, after 3,000"""
+    """permanent bytes on a node's disk, and in the archive, for an ERC-20 transfer, after 60,000, and for an empty block, after 3,000"""
     def hurry(template: Any) -> None:
         template["axolotl"]["timing"] = {"minBlockIntervalMs": 0, "emptyBlockIntervalMs": 10}
 
     nodes = disk_after(chain, 60_000, 600, "--workload", "erc20", "--holders", chain.scaled(1000))
     yield "Permanent, bytes an ERC-20 transfer", mean(stored_bytes(node, PERMANENT) / node["transactions"] for node in nodes)
+    yield "Archived, bytes an ERC-20 transfer", packed_history(chain)[0] / nodes[0]["transactions"]
     chain.destroy()
     chain.start(edit=hurry)
     # In steps, since each wait has a deadline.
@@ -288,6 +290,8 @@ def growth(chain: Chain) -> Figures:
         blocks = sum(part["entries"] for part in node["parts"] if part["name"].startswith("state/blocks"))
         sizes.append(stored_bytes(node, PERMANENT) / blocks)
     yield "Permanent, bytes an empty block", mean(sizes)
+    packed_bytes, packed_blocks = packed_history(chain)
+    yield "Archived, bytes an empty block", packed_bytes / packed_blocks
 
 
 def origin(chain: Chain) -> Figures:
