@@ -5,7 +5,7 @@
 #   docker build --target chain    -t axolotl-chain    -f docker/Dockerfile .
 #   docker build --target registry -t axolotl-registry -f docker/Dockerfile .
 
-ARG RUST_IMAGE=rust:1.95.0-bookworm
+ARG RUST_IMAGE=rust:1.100.1-bookworm
 FROM ${RUST_IMAGE} AS build
 WORKDIR /source
 COPY . .

@@ -11,7 +11,7 @@
 //!
 //! The checksum adds no security. It only distinguishes a damaged copy from a wrong password.
 
-use chacha20poly1305::{AeadInPlace, KeyInit, Tag, XChaCha20Poly1305, XNonce};
+use chacha20poly1305::{AeadInOut, KeyInit, Tag, XChaCha20Poly1305, XNonce};
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
@@ -96,7 +96,7 @@ pub fn encrypt(purpose: EncryptionPurpose, password: &str, data: &[u8]) -> Vec<u
     bytes.extend_from_slice(data);
     let nonce: &XNonce = (&nonce).into();
     let tag = derive_cipher(password, &salt)
-        .encrypt_in_place_detached(nonce, purpose.domain(), &mut bytes[header_len..])
+        .encrypt_inout_detached(nonce, purpose.domain(), (&mut bytes[header_len..]).into())
         .expect("what fits into memory is below the cipher's limit of 256 GiB");
     bytes.extend_from_slice(&tag);
 
@@ -151,7 +151,7 @@ pub fn decrypt(
     let decrypt_with = |password: &str| {
         let mut data = Zeroizing::new(ciphertext.to_vec());
         derive_cipher(password, salt)
-            .decrypt_in_place_detached(nonce, purpose.domain(), &mut data[..], tag)
+            .decrypt_inout_detached(nonce, purpose.domain(), data.as_mut_slice().into(), tag)
             .ok()?;
         Some(data)
     };

@@ -7,7 +7,7 @@
 //! to find a state and a block that give this hash, which is as hard as finding a second preimage.
 
 use serde::{Deserialize, Serialize};
-use sha2::{compress256, digest::generic_array::GenericArray};
+use sha2::block_api::compress256;
 
 use crate::ids::Hash;
 
@@ -94,22 +94,19 @@ impl TextHasher {
             let mut block = [0; BLOCK_BYTES];
             block.copy_from_slice(partial_block);
             partial_block.clear();
-            self.compress(&block);
+            self.compress(&[block]);
             bytes = remainder;
         }
 
-        let (complete_blocks, remainder) = bytes.split_at(bytes.len() - bytes.len() % BLOCK_BYTES);
+        let (complete_blocks, remainder) = bytes.as_chunks();
         self.compress(complete_blocks);
         self.0.unhashed_tail.extend_from_slice(remainder);
     }
 
     /// Hashes complete blocks into the state.
-    fn compress(&mut self, blocks: &[u8]) {
-        for block in blocks.chunks_exact(BLOCK_BYTES) {
-            let block = GenericArray::from_slice(block);
-            compress256(&mut self.0.sha256_state, std::slice::from_ref(block));
-        }
-        self.0.hashed_byte_count += blocks.len() as u64;
+    fn compress(&mut self, blocks: &[[u8; BLOCK_BYTES]]) {
+        compress256(&mut self.0.sha256_state, blocks);
+        self.0.hashed_byte_count += size_of_val(blocks) as u64;
     }
 
     /// Returns the text so far, in the form from which hashing can be continued.
@@ -129,8 +126,9 @@ impl TextHasher {
         self.update(&padding);
 
         let mut hash = Hash([0; 32]);
-        for (bytes, word) in hash.0.chunks_exact_mut(4).zip(self.0.sha256_state) {
-            bytes.copy_from_slice(&word.to_be_bytes());
+        let (words, _) = hash.0.as_chunks_mut();
+        for (bytes, word) in words.iter_mut().zip(self.0.sha256_state) {
+            *bytes = word.to_be_bytes();
         }
         hash
     }

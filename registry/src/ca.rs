@@ -22,8 +22,8 @@ use axolotl_common::{
 use axolotl_service::{http_client::REGISTRY_NAME, tls};
 use p256::{SecretKey, elliptic_curve::sec1::ToSec1Point};
 use rcgen::{
-    BasicConstraints, Certificate, CertificateParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+    BasicConstraints, CertificateParams, CertifiedIssuer, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData,
 };
 use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, pem::PemObject},
@@ -45,8 +45,7 @@ const PKCS8_BEFORE_PUBLIC: [u8; 5] = [0xa1, 0x44, 0x03, 0x42, 0x00];
 
 /// The certificate authority of a registry.
 pub struct CertificateAuthority {
-    key: rcgen::KeyPair,
-    certificate: Certificate,
+    issuer: CertifiedIssuer<'static, rcgen::KeyPair>,
 }
 
 /// Derives the CA's secret key from a signature of the authority key.
@@ -81,21 +80,19 @@ impl CertificateAuthority {
         params.distinguished_name = common_name("Axolotl registry CA");
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let certificate = params.self_signed(&key);
-        Self {
-            certificate: certificate.expect("the parameters are constant"),
-            key,
-        }
+        let issuer =
+            CertifiedIssuer::self_signed(params, key).expect("the parameters are constant");
+        Self { issuer }
     }
 
     /// Returns the hash by which nodes recognise this authority.
     pub fn hash(&self) -> CaHash {
-        Sha256::digest(self.key.public_key_der()).into()
+        Sha256::digest(self.issuer.key().subject_public_key_info()).into()
     }
 
     /// Returns the certificate of this authority in PEM.
     pub fn pem(&self) -> String {
-        self.certificate.pem()
+        self.issuer.pem()
     }
 
     /// Writes the certificate to a file, unless the file already holds a certificate for this key.
@@ -105,7 +102,7 @@ impl CertificateAuthority {
     /// When the file cannot be written.
     pub fn publish(&self, path: &Path) -> Result<(), SecretError> {
         let existing_pem = std::fs::read(path).unwrap_or_default();
-        let public_key = self.key.public_key_der();
+        let public_key = self.issuer.key().subject_public_key_info();
         let certificates: Vec<_> = CertificateDer::pem_slice_iter(&existing_pem).collect();
 
         match certificates.as_slice() {
@@ -142,9 +139,9 @@ impl CertificateAuthority {
         params.use_authority_key_identifier_extension = true;
 
         let key = rcgen::KeyPair::generate()?;
-        let issued = params.signed_by(&key, &self.certificate, &self.key)?;
+        let issued = params.signed_by(&key, &self.issuer)?;
 
-        let chain = vec![issued.der().clone(), self.certificate.der().clone()];
+        let chain = vec![issued.der().clone(), self.issuer.der().clone()];
         let private = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
         let certified = CertifiedKey::from_der(chain, private, &tls::provider());
         Ok(certified.expect("the key belongs to the certificate"))

@@ -294,7 +294,7 @@ leave_nothing() {
             pid=${pid%/environ}
             case $(readlink "/proc/$pid/exe" 2>/dev/null) in
             */axolotl | */axolotl-registry | */etcd | */prometheus | */prometheus-alertmanager | */systemd-nspawn | \
-                */weed | */deps/* | *' (deleted)')
+                */weed | */build/*/out/* | *' (deleted)')
                 found=yes
                 kill -KILL "$pid" 2>/dev/null || true
                 ;;

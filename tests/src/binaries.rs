@@ -49,22 +49,23 @@ pub fn registry() -> anyhow::Result<PathBuf> {
 }
 
 /// Returns the directory of the built binaries. The test's own executable is in
-/// `<target>/<triple>/release/deps`.
+/// `<target>/<triple>/release/build/<package>/<hash>/out`.
 ///
 /// # Errors
 /// When the test runs from elsewhere.
 pub fn directory() -> anyhow::Result<PathBuf> {
     let test_executable = std::env::current_exe()?;
-    let deps = test_executable
-        .parent()
-        .context("an executable has a directory")?;
-    let release = deps.parent().context("no directory above deps/")?;
-    ensure!(
-        deps.ends_with("deps"),
-        "{} is not in a cargo target directory",
-        test_executable.display()
-    );
-    Ok(release.to_owned())
+    let build = test_executable.ancestors().nth(4);
+    let profile = build
+        .filter(|build| build.ends_with("build"))
+        .and_then(Path::parent);
+    let profile = profile.with_context(|| {
+        format!(
+            "{} is not in a cargo target directory",
+            test_executable.display()
+        )
+    })?;
+    Ok(profile.to_owned())
 }
 
 /// Returns the root of the repository. It is found at run time, because another checkout may have

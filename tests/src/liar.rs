@@ -209,7 +209,7 @@ impl Liar {
             self.head.store(height, Ordering::Relaxed);
             let parent = self.block(height).await?;
             let builder = parent.builder();
-            let builder = Some(&builder).filter(|_| height > 0);
+            let builder = (height > 0).then_some(&builder);
             let next = Height(height + 1);
             let terms = LeaderTerms::from(&self.spec.genesis);
             let successor = successor_of(&parent.header);

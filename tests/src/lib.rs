@@ -60,6 +60,8 @@ mod timers;
 pub mod times;
 pub mod wait;
 
+// Only the test binaries use it; Cargo.toml says why it is no dev-dependency.
+use alloy_provider as _;
 pub use cluster::Cluster;
 pub use dice::Dice;
 pub use docker::DockerCluster;

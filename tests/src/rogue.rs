@@ -1,6 +1,11 @@
 //! A peer that was let in and does what it likes: real libp2p, made from the description in docs/protocol.md rather than
 //! from the node's own network code.
 
+#![expect(
+    unreachable_code,
+    reason = "the derived `NetworkBehaviour` passes on events of the never type"
+)]
+
 use std::{io, time::Duration};
 
 use anyhow::{Context, anyhow};

@@ -78,7 +78,7 @@ impl Secrets {
         for (name, text) in [
             ("token", &token),
             ("cert.pem", &issued.cert.pem()),
-            ("key.pem", &issued.key_pair.serialize_pem()),
+            ("key.pem", &issued.signing_key.serialize_pem()),
         ] {
             fs::write(directory.join(name), text)?;
             fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o600))?;

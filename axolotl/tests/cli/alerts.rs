@@ -23,7 +23,7 @@ async fn receiver(home: &mut Home) -> mpsc::Receiver<String> {
     let issued = rcgen::generate_simple_self_signed(["alerts.invalid".to_owned()]).unwrap();
     let (certificate, key) = (
         home.write("ca.pem", &issued.cert.pem()),
-        home.write("key.pem", &issued.key_pair.serialize_pem()),
+        home.write("key.pem", &issued.signing_key.serialize_pem()),
     );
     let tls = ServerTls::from_settings(Some(certificate.clone()), Some(key))
         .unwrap()

@@ -70,7 +70,7 @@ async fn settings_tokens_and_certificates_are_read_in_any_text_encoding_and_line
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let (certificate, key, secret) = (
         issued.cert.pem(),
-        issued.key_pair.serialize_pem(),
+        issued.signing_key.serialize_pem(),
         "5e".repeat(32),
     );
     let toml = "rpc_token_file = 'secret'\nrpc_jwt_secret_file = 'secret'\nkey_password_file = 'secret'\n\

@@ -364,7 +364,7 @@ async fn a_bad_certificate_or_url_in_a_list_is_a_warning_but_an_error_if_it_is_t
     let incomplete = [&lines[..2], &lines[3..]].concat().join("\n") + "\n";
 
     let home = Home::new();
-    home.write("key.pem", &issued.key_pair.serialize_pem());
+    home.write("key.pem", &issued.signing_key.serialize_pem());
     home.write("mixed.pem", &format!("{whole}{incomplete}"));
     home.write("bad.pem", &incomplete);
     let second_certificate = format!("line {} is incomplete", lines.len() + 1);

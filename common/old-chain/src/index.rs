@@ -230,7 +230,7 @@ impl HashIndexFile {
             return Err(self.file.damaged());
         }
 
-        let decode = |entry: &[u8]| {
+        let decode = |entry: &[u8; ENTRY_BYTES]| {
             let [height_offset] = decode_numbers(&entry[KEY_BYTES..]);
             HashIndexEntry {
                 hash_prefix: std::array::from_fn(|i| entry[i]),
@@ -241,7 +241,7 @@ impl HashIndexFile {
                     .saturating_add(height_offset.into()),
             }
         };
-        Ok(bytes.chunks_exact(ENTRY_BYTES).map(decode).collect())
+        Ok(bytes.as_chunks().0.iter().map(decode).collect())
     }
 }
 

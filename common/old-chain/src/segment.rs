@@ -196,7 +196,7 @@ impl Segment {
         let mut next_height = info.block_span.first_height;
         let mut offset = 0;
         let mut all_filter_bytes = TRAILER_HEAD_BYTES as u64;
-        for row in table[..rows_bytes].chunks_exact(TABLE_ROW_BYTES) {
+        for row in table[..rows_bytes].as_chunks::<TABLE_ROW_BYTES>().0 {
             let [
                 blocks,
                 compressed_bytes,

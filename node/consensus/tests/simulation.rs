@@ -28,7 +28,7 @@ mod scale;
 mod sim;
 mod vetoes;
 
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use sim::{
     faults::{Change, Fault, Plan},

@@ -287,7 +287,7 @@ pub fn builder_of(header: &Header) -> Option<PublicKey> {
 
 /// Returns the key prefix of the validator that the builder nominates to build the next block.
 pub fn successor_of(header: &Header) -> Option<KeyPrefix> {
-    Some(KeyPrefix(header.nonce.0)).filter(|_| header.nonce != B64::ZERO)
+    (header.nonce != B64::ZERO).then_some(KeyPrefix(header.nonce.0))
 }
 
 /// Returns the PREVRANDAO of a block: different in each block, and predictable.

@@ -1,5 +1,10 @@
 //! The libp2p behaviours of a node and their settings.
 
+#![expect(
+    unreachable_code,
+    reason = "the derived `NetworkBehaviour` passes on events of the never type"
+)]
+
 use std::{collections::HashSet, io, num::NonZeroU8, time::Duration};
 
 use axolotl_common::{ChainRef, crypto::random_bytes};

@@ -41,7 +41,7 @@ use std::{
 };
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 
 use self::checksums::ChecksumCache;
 use crate::access::{DataFile, DiskAccess};
@@ -330,7 +330,7 @@ fn file_offsets(block: u64) -> FileBlockOffsets {
 }
 
 impl StorageBackend for ChecksummedFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         let length = self.file.len()?;
         let Some(blocks_after_header) = (length / BLOCK_BYTES as u64).checked_sub(1) else {
             // The file is empty, or is not a store at all.
@@ -345,17 +345,18 @@ impl StorageBackend for ChecksummedFile {
         Ok((1 + data_blocks) * BLOCK_BYTES as u64)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         if is_header(offset, out.len()) {
-            return self.read_header(out);
+            return Ok(self.read_header(out)?);
         }
 
         covered_blocks(offset, out.len())?
-            .zip(out.chunks_exact_mut(BLOCK_BYTES))
-            .try_for_each(|(block, out)| self.read_block(block, out))
+            .zip(out.as_chunks_mut::<BLOCK_BYTES>().0)
+            .try_for_each(|(block, out)| self.read_block(block, out))?;
+        Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.flush()?;
 
         let last_block = (len / BLOCK_BYTES as u64).saturating_sub(1);
@@ -364,15 +365,15 @@ impl StorageBackend for ChecksummedFile {
         } else {
             file_offsets(last_block).data_offset + BLOCK_BYTES as u64
         };
-        self.file.set_len(file_len)
+        Ok(self.file.set_len(file_len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.flush()?;
-        self.file.sync_data()
+        Ok(self.file.sync_data()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         if is_header(offset, data.len()) {
             self.flush()?;
 
@@ -384,15 +385,16 @@ impl StorageBackend for ChecksummedFile {
 
             // Another thread may have found damage meanwhile. Restore its mark, which this write
             // may have overwritten.
-            return match self.first_damage.get() {
-                Some(_) => self.mark_damaged(),
-                None => Ok(()),
-            };
+            if self.first_damage.get().is_some() {
+                self.mark_damaged()?;
+            }
+            return Ok(());
         }
 
         covered_blocks(offset, data.len())?
-            .zip(data.chunks_exact(BLOCK_BYTES))
-            .try_for_each(|(block, data)| self.write_block(block, data))
+            .zip(data.as_chunks::<BLOCK_BYTES>().0)
+            .try_for_each(|(block, data)| self.write_block(block, data))?;
+        Ok(())
     }
 }
 

@@ -601,7 +601,8 @@ impl StateStore {
 }
 
 fn read_checkpoint(read: &redb::ReadTransaction) -> Result<Option<Vec<u8>>, redb::Error> {
-    let stored = read.open_table(META)?.get(CHECKPOINT)?;
+    let meta = read.open_table(META)?;
+    let stored = meta.get(CHECKPOINT)?;
     Ok(stored.map(|value| value.value().to_vec()))
 }
 

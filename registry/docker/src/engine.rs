@@ -11,7 +11,7 @@ use bollard::{
     API_DEFAULT_VERSION, Docker,
     errors::Error,
     models::{ImageInspect, Volume},
-    query_parameters::{ListVolumesOptions, RemoveVolumeOptions},
+    query_parameters::{InspectImageOptions, ListVolumesOptions, RemoveVolumeOptions},
 };
 use parking_lot::Mutex;
 use strum::IntoStaticStr;
@@ -268,7 +268,11 @@ impl DockerEngineClient {
     /// Returns the image with this name or id, if there is one.
     pub(super) async fn image(&self, name: &str) -> Result<Option<ImageInspect>, EngineError> {
         match self
-            .call(|docker| async move { docker.inspect_image(name).await })
+            .call(|docker| async move {
+                docker
+                    .inspect_image(name, None::<InspectImageOptions>)
+                    .await
+            })
             .await
         {
             Err(error) if error.is_missing() => Ok(None),

@@ -271,6 +271,7 @@ impl DockerRuntimeState {
                 docker
                     .start_container(&id, None::<StartContainerOptions>)
                     .await
+                    .map(drop)
             })
             .await
     }
@@ -285,7 +286,7 @@ impl DockerRuntimeState {
         ignore_missing(
             self.engine
                 .call_within(STOP_TIMEOUT, |docker| async move {
-                    docker.stop_container(&id, Some(options)).await
+                    docker.stop_container(&id, Some(options)).await.map(drop)
                 })
                 .await,
         )

@@ -1,7 +1,7 @@
 //! The body and the signature of an alert.
 
 use axolotl_service::bearer::BearerToken;
-use hmac::{Hmac, Mac};
+use hmac::{Hmac, KeyInit as _, Mac};
 use serde::Serialize;
 use sha2::Sha256;
 

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-/// `axolotl`, beside the directory `deps` in which this test's own executable lies.
+/// `axolotl`, beside the directory `build`. This test's own executable is in `build/<package>/<hash>/out`.
 pub fn axolotl() -> PathBuf {
     let own = std::env::current_exe().unwrap();
-    let release = own.ancestors().nth(2).unwrap();
+    let release = own.ancestors().nth(5).unwrap();
     let program = release.join("axolotl");
     assert!(
         program.is_file(),

@@ -1,6 +1,6 @@
 //! Mutations of valid inputs. A seed gives the same input on every machine.
 
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 /// Longest input, bytes: mutations that repeat do not run away.

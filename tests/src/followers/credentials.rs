@@ -45,7 +45,7 @@ impl Credentials {
         };
         let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
         fs::write(this.path(CERTIFICATE), made.cert.pem())?;
-        this.replace(KEY, &made.key_pair.serialize_pem())?;
+        this.replace(KEY, &made.signing_key.serialize_pem())?;
         this.replace(FOLLOWER_TOKEN, &this.follower_secret)?;
         this.allow_followers(Self::FOLLOWER_METHODS)?;
         Ok(this)

@@ -73,7 +73,7 @@ impl Workdir {
         DataDir::identity(&self.path(node)).unwrap()
     }
 
-    pub(crate) fn export(&self, file: &str) -> anyhow::Result<ExitCode> {
+    pub(crate) fn export(&self, file: &str) -> anyhow::Result<()> {
         run_alone(SnapshotArgs {
             command: SnapshotCommand::Export(ExportArgs {
                 snapshot_output_file: self.path(file),
@@ -85,7 +85,7 @@ impl Workdir {
         })
     }
 
-    fn import(&self, file: &str, node: &str) -> anyhow::Result<ExitCode> {
+    fn import(&self, file: &str, node: &str) -> anyhow::Result<()> {
         run_alone(SnapshotArgs {
             command: SnapshotCommand::Import(ImportArgs {
                 file: self.path(file),
@@ -97,7 +97,7 @@ impl Workdir {
         })
     }
 
-    fn verify(&self, file: &str) -> anyhow::Result<ExitCode> {
+    fn verify(&self, file: &str) -> anyhow::Result<()> {
         run_alone(SnapshotArgs {
             command: SnapshotCommand::Verify(VerifyArgs {
                 file: self.path(file),
@@ -327,6 +327,7 @@ fn a_snapshot_holds_every_block_after_the_genesis_even_if_the_genesis_height_is_
     }
 }
 
-fn run_alone(args: SnapshotArgs) -> anyhow::Result<ExitCode> {
-    run(args, &SettingSources::default())
+fn run_alone(args: SnapshotArgs) -> anyhow::Result<()> {
+    assert_eq!(run(args, &SettingSources::default())?, ExitCode::SUCCESS);
+    Ok(())
 }

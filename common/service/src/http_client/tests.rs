@@ -57,7 +57,10 @@ async fn a_server_is_trusted_by_its_name_and_its_ca() {
 async fn a_registry_is_trusted_by_the_hash_of_its_ca_whatever_its_address() {
     let authority = Authority::new();
     let hash = |authority: &Authority| -> [u8; 32] {
-        Sha256::digest(authority.key.public_key_der()).into()
+        Sha256::digest(rcgen::PublicKeyData::subject_public_key_info(
+            authority.certificate.key(),
+        ))
+        .into()
     };
     let server = Running::start(&authority, REGISTRY_NAME, FAR);
     let expected = Arc::new(Mutex::new(Some(hash(&Authority::new()))));
@@ -185,7 +188,7 @@ async fn a_client_reloads_its_ca_file_and_keeps_the_last_valid_cas_if_the_file_i
 fn a_client_certificate_and_key_in_one_file_are_reloaded_when_the_file_changes() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let [old, new] = [Authority::new(), Authority::new()];
-    let pems = |ca: &Authority| [ca.key.serialize_pem(), ca.certificate.pem()];
+    let pems = |ca: &Authority| [ca.certificate.key().serialize_pem(), ca.certificate.pem()];
     std::fs::write(file.path(), pems(&old).concat()).unwrap();
     let identity = ClientIdentity::from_files(file.path().into(), file.path().into()).unwrap();
     let shown = || identity.resolve(&[], &[]).unwrap().cert[0].clone();

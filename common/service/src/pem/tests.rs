@@ -95,9 +95,8 @@ fn a_utf_16_certificate_before_or_after_a_utf_8_one_is_skipped_and_reported() {
 
 #[test]
 fn a_key_is_found_directly_behind_its_certificate() {
-    let Authority {
-        certificate, key, ..
-    } = Authority::new();
+    let certificate = Authority::new().certificate;
+    let key = certificate.key();
     let text = format!("{}{}", certificate.pem().trim_end(), key.serialize_pem());
 
     assert_eq!(

@@ -16,14 +16,20 @@ fn sequence(certificate: &[u8], position: usize) -> Option<AnyRef<'_>> {
         .nth(position)
 }
 
+/// Returns the elements of a `SEQUENCE` that has exactly `N`.
+pub(crate) fn elements<const N: usize>(sequence: AnyRef<'_>) -> Option<[AnyRef<'_>; N]> {
+    let elements: Vec<AnyRef<'_>> = sequence.decode_as().ok()?;
+    elements.try_into().ok()
+}
+
 /// Returns `notBefore` and `notAfter`.
 pub(super) fn validity(certificate: &[u8]) -> Option<[AnyRef<'_>; 2]> {
-    sequence(certificate, VALIDITY_POSITION)?.decode_as().ok()
+    elements(sequence(certificate, VALIDITY_POSITION)?)
 }
 
 /// Returns the subject's value if it has a single attribute, such as a common name.
 pub(crate) fn plain_subject(certificate: &[u8]) -> Option<&[u8]> {
-    let [only]: [AnyRef<'_>; 1] = sequence(certificate, SUBJECT_POSITION)?.decode_as().ok()?;
-    let [_type, value] = <[AnyRef<'_>; 2]>::from_der(only.value()).ok()?;
+    let [only] = elements(sequence(certificate, SUBJECT_POSITION)?)?;
+    let [_type, value] = elements(AnyRef::from_der(only.value()).ok()?)?;
     Some(value.value())
 }

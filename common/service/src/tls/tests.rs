@@ -2,7 +2,7 @@
 
 use axum::{Router, routing::get};
 use rcgen::{
-    BasicConstraints, Certificate, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd,
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd,
 };
 use rustls::{CertificateError, ClientConfig, RootCertStore, pki_types::ServerName};
 use tempfile::TempDir;
@@ -27,8 +27,7 @@ const REQUEST: &str = "GET / HTTP/1.1\r\nhost: x\r\n\r\n";
 
 /// A certificate authority.
 pub(crate) struct Authority {
-    pub(crate) certificate: Certificate,
-    pub(crate) key: KeyPair,
+    pub(crate) certificate: CertifiedIssuer<'static, KeyPair>,
     /// The subject of the certificates that it issues.
     pub(crate) issues_to: &'static str,
 }
@@ -38,10 +37,9 @@ impl Authority {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let certificate = params.self_signed(&key).unwrap();
+        let certificate = CertifiedIssuer::self_signed(params, key).unwrap();
         Self {
             certificate,
-            key,
             issues_to: "a server",
         }
     }
@@ -54,9 +52,7 @@ impl Authority {
         params
             .distinguished_name
             .push(DnType::CommonName, self.issues_to);
-        let issued = params
-            .signed_by(&key, &self.certificate, &self.key)
-            .unwrap();
+        let issued = params.signed_by(&key, &self.certificate).unwrap();
         std::fs::write(directory.join("key.pem"), key.serialize_pem()).unwrap();
         let chain = issued.pem() + &self.certificate.pem();
         std::fs::write(directory.join("cert.pem"), chain).unwrap();

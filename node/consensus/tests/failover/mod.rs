@@ -1,6 +1,6 @@
 //! Connections that close: of a leader that is gone, and of validators that are not.
 
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::{

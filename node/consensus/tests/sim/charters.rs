@@ -2,7 +2,7 @@
 //! it, and so on. `world/charter.rs` has the owners' signatures, and `world/split.rs` an operator who wants a fork.
 
 use axolotl_common::FaultModel;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

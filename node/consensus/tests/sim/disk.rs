@@ -10,7 +10,7 @@ use axolotl_common::{
 };
 use axolotl_consensus::{KnownConsensusLogLosses, LogEntry, LogRecord, StartupDiskState};
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use super::{fingerprint, ledger::Chain};

@@ -1,7 +1,7 @@
 //! Runs in which disks lose what they had synced, and clocks jump.
 
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     seq::{IndexedRandom, SliceRandom},
 };
 use rand_chacha::ChaCha8Rng;

@@ -1,7 +1,7 @@
 //! Faults of a registry with replicas on etcd: failovers, pauses, an etcd without a quorum, and raw restores.
 
 use axolotl_registry_core::instance::InstanceOrigin;
-use rand::{Rng, SeedableRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{
@@ -295,7 +295,7 @@ pub(crate) fn random_late_calls(seed: u64) -> Setup {
     };
     let events = &mut setup.plan.events;
     events.push(loss(rng.random_range(5..60), LossFault::KillRegistry(0)));
-    for call in CALLS.choose_multiple(&mut rng, 2) {
+    for call in CALLS.sample(&mut rng, 2) {
         let pause = pause_at(*call, rng.random_range(6..40), Vec::new());
         events.push(at(rng.random_range(1..20), pause));
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axolotl_common::QuorumRule;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{
@@ -255,7 +255,7 @@ impl Plan {
         events.sort_by_key(|(at, _)| *at);
         let liars: Vec<usize> = (0..n).collect();
         let actors = liars
-            .choose_multiple(rng, byzantine)
+            .sample(rng, byzantine)
             .map(|node| (*node, ActorKind::random(rng)))
             .collect();
         Self {

@@ -2,7 +2,7 @@
 
 use axolotl_common::FaultModel;
 use axolotl_registry_core::instance::InstanceOrigin;
-use rand::{Rng, SeedableRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

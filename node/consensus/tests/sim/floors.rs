@@ -1,7 +1,7 @@
 //! Faults while one node keeps every block, and all others have `HISTORY_BLOCKS`. `world/green.rs`
 //! checks that the loss of that node fails the check.
 
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

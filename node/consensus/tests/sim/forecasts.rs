@@ -1,7 +1,7 @@
 //! Runs that hold the registry to its readiness: `world/forecasts.rs` asks it before the loss.
 
 use axolotl_common::FaultModel;
-use rand::{Rng, SeedableRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

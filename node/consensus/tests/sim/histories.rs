@@ -2,7 +2,7 @@
 
 use axolotl_common::{FaultModel, QuorumRule};
 use rand::{
-    Rng, SeedableRng,
+    RngExt, SeedableRng,
     seq::{IndexedRandom, SliceRandom},
 };
 use rand_chacha::ChaCha8Rng;

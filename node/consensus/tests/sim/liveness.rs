@@ -1,7 +1,7 @@
 //! Runs whose faults are never lifted. The chain must heal, or report its halt with advice that ends it.
 
 use axolotl_registry_core::instance::InstanceOrigin;
-use rand::{Rng, SeedableRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use axolotl_registry_core::instance::InstanceOrigin;
-use rand::{Rng, SeedableRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

@@ -3,7 +3,7 @@
 //! `world/members.rs` has the invariants.
 
 use axolotl_common::FaultModel;
-use rand::{Rng, SeedableRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

@@ -44,7 +44,7 @@ use std::{
 };
 
 use axolotl_common::{Height, Origin, origin::MAX_ORIGIN};
-use rand::{Rng, SeedableRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use self::{

@@ -22,7 +22,7 @@ use axolotl_common::{
     },
     params::{ParamsRequest, ParamsUpdate},
 };
-use rand::{Rng, SeedableRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

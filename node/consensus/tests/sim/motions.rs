@@ -2,7 +2,7 @@
 //! `world/motions.rs` has the invariants, and `motion_records.rs` a registry that cheats.
 
 use axolotl_common::FaultModel;
-use rand::{Rng, SeedableRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::Round;
 use axolotl_consensus::MessageKind;
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 /// Microseconds of virtual time.

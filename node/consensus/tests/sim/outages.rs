@@ -4,7 +4,7 @@
 //! one start of the registry, and a take-over after a restore.
 
 use axolotl_registry_core::instance::InstanceOrigin;
-use rand::{Rng, SeedableRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

@@ -7,7 +7,7 @@
 //! | 5 | a spare that owner 3 endorsed and revoked, now the thief's |
 //! | 6 | a spare of owner 2 |
 
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

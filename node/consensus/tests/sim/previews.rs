@@ -9,7 +9,7 @@ use axolotl_consensus::{
     PreviewScheduler,
 };
 use bytes::Bytes;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 const MAX_BLOCK_BYTES: usize = 20_000;

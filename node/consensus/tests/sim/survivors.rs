@@ -2,7 +2,7 @@
 
 use axolotl_common::FaultModel;
 use axolotl_common::{Hash, QuorumRule, membership::MAX_EPOCH_STEP, recovery::SealStatement};
-use rand::{Rng, SeedableRng, seq::SliceRandom};
+use rand::{RngExt, SeedableRng, seq::SliceRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

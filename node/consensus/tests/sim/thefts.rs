@@ -1,7 +1,7 @@
 //! Runs with a thief of the authority's key; `world/thief.rs` has his directives.
 
 use axolotl_common::{QuorumRule, membership::MAX_EPOCH_STEP};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use super::{

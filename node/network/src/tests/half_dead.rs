@@ -102,7 +102,7 @@ async fn passes(from: &Node, to: &mut Node, what: &'static [u8]) {
     let network = from.network.clone();
     let sender = tokio::spawn(async move {
         let mut pause = tokio::time::interval(Duration::from_millis(100));
-        for copy in 0_u64.. {
+        for copy in 0..u64::MAX {
             pause.tick().await;
             let bytes = [what, &copy.to_le_bytes()].concat();
             network.publish_consensus(bytes).unwrap();

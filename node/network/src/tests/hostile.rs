@@ -1,5 +1,10 @@
 //! Peers that do wrong: nothing they send ends a node, and it costs them their connection.
 
+#![expect(
+    unreachable_code,
+    reason = "the derived `NetworkBehaviour` passes on events of the never type"
+)]
+
 use std::io;
 
 use futures::{AsyncReadExt, AsyncWriteExt};

@@ -2,7 +2,7 @@
 
 use alloy_primitives::TxKind;
 use axolotl_jsonrpc::subscriptions::Subscriber;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use serde_json::{Value, json};
 

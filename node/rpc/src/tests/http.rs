@@ -581,7 +581,7 @@ async fn with_a_certificate_calls_come_by_https() {
     let [certificate, key] = ["cert.pem", "key.pem"].map(|name| directory.path().join(name));
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     std::fs::write(&certificate, made.cert.pem()).unwrap();
-    std::fs::write(&key, made.key_pair.serialize_pem()).unwrap();
+    std::fs::write(&key, made.signing_key.serialize_pem()).unwrap();
     let trust = TlsTrust::from_file(&certificate, |_| None).unwrap();
     let tls = ServerTls::from_files(certificate, key).unwrap();
     let server = Server::start_with(Fixture::new(RpcLimits::default()), Some(tls));

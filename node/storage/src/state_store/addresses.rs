@@ -76,7 +76,8 @@ impl AddressIndexTable {
             Err(redb::TableError::TableDoesNotExist(_)) => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        let stored = read.open_table(META)?.get(ADDRESSES_FROM)?;
+        let meta = read.open_table(META)?;
+        let stored = meta.get(ADDRESSES_FROM)?;
         // Until a checkpoint records where the index starts, it covers the blocks above `height`.
         let complete_from = stored
             .and_then(|value| read_height(value.value()))
@@ -237,7 +238,7 @@ impl CheckpointView {
         let end = key(address, positions.end);
         let ascending = addresses
             .table
-            .range::<&AddressKey>(&start..&end)
+            .range(&start..&end)
             .map_err(|e| self.failed(e))?
             .map(|entry| entry.map(|(key, _)| position_of(key.value())));
         order

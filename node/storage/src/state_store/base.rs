@@ -65,7 +65,8 @@ impl CheckpointView {
         let first_changed = changes.first()?.map(|(height, _)| height.value());
         let accounts = LevelsView::open(read, &ACCOUNTS)?;
         let storage = LevelsView::open(read, &STORAGE)?;
-        let first_state = read.open_table(META)?.get(FIRST_STATE)?;
+        let meta = read.open_table(META)?;
+        let first_state = meta.get(FIRST_STATE)?;
 
         Ok(Self {
             file: file.clone(),

@@ -130,11 +130,17 @@ impl ChangedKeys {
         let (account_count, rest) = rest.split_first_chunk::<4>()?;
         let accounts_bytes = 32 * u32::from_be_bytes(*account_count) as usize;
         let (accounts, slots) = rest.split_at_checked(accounts_bytes)?;
-        let slots = slots.chunks_exact(64);
-        slots.remainder().is_empty().then(|| Self {
+        let (slots, remainder) = slots.as_chunks::<64>();
+        remainder.is_empty().then(|| Self {
             block_timestamp_secs: u64::from_be_bytes(*timestamp),
-            accounts: accounts.chunks_exact(32).map(B256::from_slice).collect(),
+            accounts: accounts
+                .as_chunks::<32>()
+                .0
+                .iter()
+                .map(B256::from)
+                .collect(),
             slots: slots
+                .iter()
                 .map(|key| (B256::from_slice(&key[..32]), B256::from_slice(&key[32..])))
                 .collect(),
         })

@@ -233,7 +233,7 @@ fn take_run<K: Key, V: Value>(
     let mut run = LevelEntryBatch::default();
     for first in [cursor, None] {
         let start = first.map_or(Bound::Unbounded, |key| Bound::Included(K::from_bytes(key)));
-        let mut entries = table.extract_from_if((start, Bound::Unbounded), |_, _| true)?;
+        let mut entries = table.extract_if((start, Bound::Unbounded), |_, _| true)?;
         for entry in entries.by_ref().take(count - run.len()) {
             run.push_stored(&entry?);
         }

@@ -125,7 +125,7 @@ pub(super) fn add_late(
         // If the preceding entry spans `height`, add the block to that entry instead of a new one.
         let lo = term.key(0);
         let hi = term.key(height);
-        if let Some(entry) = table.range::<&[u8; 16]>(&lo..=&hi)?.next_back() {
+        if let Some(entry) = table.range(&lo..=&hi)?.next_back() {
             let (key, distances) = entry?;
             let mut indexed_heights = Vec::new();
             decode_heights(first_height(key.value()), distances.value(), &mut |found| {
@@ -164,7 +164,7 @@ impl CheckpointView {
         let hi = term.key(*heights.start());
         let preceding_entry = self
             .log_index
-            .range::<&[u8; 16]>(&lo..=&hi)
+            .range(&lo..=&hi)
             .map_err(|e| self.failed(e))?
             .next_back();
         let first = match preceding_entry {
@@ -173,7 +173,7 @@ impl CheckpointView {
         };
         let last = term.key(*heights.end());
 
-        let range = self.log_index.range::<&[u8; 16]>(&first..=&last);
+        let range = self.log_index.range(&first..=&last);
         for entry in range.map_err(|e| self.failed(e))? {
             let (key, distances) = entry.map_err(|e| self.failed(e))?;
             let entry_start = first_height(key.value());

@@ -6,7 +6,9 @@
 
 use std::ops::Bound;
 
-use redb::{Key, ReadTransaction, ReadableDatabase, TableDefinition, TableHandle, Value};
+use redb::{
+    Key, ReadTransaction, ReadableDatabase, ReadableTable, TableDefinition, TableHandle, Value,
+};
 
 use super::{StateStore, StateStoreError};
 use crate::schema::{

@@ -53,7 +53,10 @@ async fn start_secured(machine: &mut Machine) -> anyhow::Result<String> {
     ensure!(machine.left().is_empty(), "a failed start left processes");
     machine.type_in("down --wipe").await?;
 
-    fs::write(directory.join("key.pem"), issued.key_pair.serialize_pem())?;
+    fs::write(
+        directory.join("key.pem"),
+        issued.signing_key.serialize_pem(),
+    )?;
     let document: Value = serde_json::from_str(&machine.type_in(UP).await?)?;
     machine.variables.truncate(2);
     let url = format!("https://127.0.0.1:{}", machine.cluster.ports().registry + 1);

@@ -109,7 +109,10 @@ async fn the_explorer_works_with_tls_and_tokens() -> anyhow::Result<()> {
     let directory = machine.cluster.home().to_owned();
     let issued = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
     fs::write(directory.join("cert.pem"), issued.cert.pem())?;
-    fs::write(directory.join("key.pem"), issued.key_pair.serialize_pem())?;
+    fs::write(
+        directory.join("key.pem"),
+        issued.signing_key.serialize_pem(),
+    )?;
     fs::write(directory.join("read_token"), "secret-of-the-readers")?;
     fs::write(
         directory.join("tokens"),

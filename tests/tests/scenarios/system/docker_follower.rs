@@ -135,7 +135,11 @@ async fn start_private_chain(chain: &mut DockerCluster, member: &Member) -> anyh
     for (setting, name, text) in [
         ("RPC_TOKEN_FILE", "token", UPSTREAM_TOKEN),
         ("TLS_CERT_FILE", "ca.pem", &issued.cert.pem()),
-        ("TLS_KEY_FILE", "key.pem", &issued.key_pair.serialize_pem()),
+        (
+            "TLS_KEY_FILE",
+            "key.pem",
+            &issued.signing_key.serialize_pem(),
+        ),
     ] {
         chain.set(setting, &member.write_secret(name, text)?);
     }

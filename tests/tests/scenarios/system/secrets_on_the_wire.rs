@@ -264,7 +264,7 @@ async fn over_tls_nothing_between_machines_can_be_read() -> anyhow::Result<()> {
     for number in numbers {
         let home = machines.home_of(number);
         fs::write(home.join("cert.pem"), made.cert.pem())?;
-        fs::write(home.join("key.pem"), made.key_pair.serialize_pem())?;
+        fs::write(home.join("key.pem"), made.signing_key.serialize_pem())?;
     }
 
     let capture = machines.capture()?;

@@ -10,7 +10,7 @@ use std::{
 use axolotl_archive::{Archive, ArchiveCatalog, ArchiveError, Segment};
 use axolotl_chain::{Timeline, TimelineAncestry};
 use axolotl_common::{Hash, Height};
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use crate::{

@@ -15,7 +15,7 @@ use std::{
 use axolotl_archive::{ArchiveCatalog, Base, ExpiredObjects, HistoryPack, Manifest, Segment};
 use axolotl_chain::{ChainEndSummary, HeldBlocks, Timeline, TimelineAncestry};
 use axolotl_common::{BlockRanges, Epoch, Hash, Height, origin::MAX_ORIGIN};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 const SEEDS: u64 = 1_000;

@@ -44,7 +44,7 @@ impl BackupRetention {
             .iter()
             .map(|backup| intact_blocks(backup).unwrap_or_default())
             .collect();
-        let blocks_in_new = Some(new.blocks()).filter(|_| is_intact(new));
+        let blocks_in_new = is_intact(new).then(|| new.blocks());
 
         // Start with the oldest, so that of two backups with the same blocks the newer one stays.
         let mut surplus = Vec::new();

@@ -2,8 +2,7 @@
 //! chain.
 
 use std::{
-    fs::{self, File},
-    io,
+    fs, io,
     os::unix::fs::{DirBuilderExt, PermissionsExt, symlink},
     path::{Path, PathBuf},
     process::{Command, ExitCode},
@@ -57,7 +56,7 @@ pub(super) fn build(tag: &str) -> anyhow::Result<Vec<(String, bool)>> {
 /// Does what [`build`] does, for the given stages of the Dockerfile.
 pub(super) fn build_targets(tag: &str, targets: &[&str]) -> anyhow::Result<Vec<(String, bool)>> {
     let mut hasher = Sha256::new_with_prefix(DOCKERFILE);
-    io::copy(&mut File::open(PROGRAM)?, &mut hasher)?;
+    hasher.update(fs::read(PROGRAM)?);
     let inputs = hex::encode(hasher.finalize());
 
     // The build context is a copy of the program, so create it only when an image needs it.

@@ -7,6 +7,8 @@ use jsonwebtoken::{
 };
 use rustls::pki_types::{SubjectPublicKeyInfoDer, alg_id, pem::PemObject};
 
+use crate::tls::fields::elements;
+
 /// The most keys in a file. The limit bounds the work for a token without a key ID, which is tried
 /// with each key.
 const MAX_KEYS: usize = 32;
@@ -129,11 +131,11 @@ fn from_jwk(jwk: &Jwk) -> Option<IssuerKey> {
 
 /// Reads a `SubjectPublicKeyInfo` (RFC 5280, section 4.1).
 fn from_der(der: &[u8]) -> Option<IssuerKey> {
-    let [kind, key] = <[AnyRef<'_>; 2]>::from_der(der).ok()?;
+    let [kind, key] = elements(AnyRef::from_der(der).ok()?)?;
     let key = key.decode_as::<BitStringRef<'_>>().ok()?.as_bytes()?;
 
     if kind.value() == &*alg_id::RSA_ENCRYPTION {
-        let [modulus, exponent] = <[AnyRef<'_>; 2]>::from_der(key).ok()?;
+        let [modulus, exponent] = elements(AnyRef::from_der(key).ok()?)?;
         let key = DecodingKey::from_rsa_raw_components(modulus.value(), exponent.value());
         IssuerKey::new(None, Algorithm::RS256, key)
     } else if kind.value() == &*alg_id::ECDSA_P256 {

@@ -3,7 +3,7 @@ use axolotl_consensus::{
     Message,
     message::{Payload, Proposal},
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Actor, Cast, Outgoing};
 

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use axolotl_common::{Hash, KeyPair, VoteKind};
 use axolotl_consensus::message::{Message, Payload, Proposal, SignedProposal, SignedVote, Vote};
-use rand::Rng;
+use rand::RngExt;
 use rand_chacha::ChaCha8Rng;
 
 use super::ledger::{self, Block};

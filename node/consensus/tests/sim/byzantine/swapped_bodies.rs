@@ -5,7 +5,7 @@ use axolotl_consensus::{
     message::{Payload, SignedProposal},
 };
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Actor, Cast, Outgoing};
 use crate::sim::ledger::Block;

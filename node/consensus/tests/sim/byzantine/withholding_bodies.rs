@@ -1,5 +1,5 @@
 use axolotl_consensus::{Message, message::Payload};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Actor, Cast, Outgoing};
 

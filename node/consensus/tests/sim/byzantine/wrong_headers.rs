@@ -1,6 +1,6 @@
 use axolotl_common::Hash;
 use axolotl_consensus::{Message, message::Payload};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Actor, Cast, Outgoing};
 use crate::sim::ledger::MAX_TRANSACTIONS;

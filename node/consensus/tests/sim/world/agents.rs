@@ -19,7 +19,7 @@ use axolotl_consensus::{
     },
 };
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World};
 use crate::sim::{

@@ -5,7 +5,7 @@ use axolotl_common::{
     registry_api::{BlockRetentionReport, DataBudget, Directive},
 };
 use axolotl_consensus::prunable_below;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World};
 use crate::sim::{

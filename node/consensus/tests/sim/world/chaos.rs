@@ -2,7 +2,7 @@
 
 use axolotl_common::{Epoch, EpochRecord, Height, membership::RecordKind};
 use axolotl_consensus::Input;
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 
 use super::{PROGRESS, World};
 use crate::sim::{

@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, time::Duration};
 use axolotl_common::{
     BlockRanges, EpochRecord, Height, ProcessId, PublicKey, registry_api::OldBlocksOffer,
 };
-use rand::{Rng, seq::IndexedRandom};
+use rand::{RngExt, seq::IndexedRandom};
 
 use super::{Event, World, fleet::number};
 use crate::sim::{

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use axolotl_common::Height;
 use axolotl_consensus::{KnownConsensusLogLosses, LogEntry, LogRecord};
 use axolotl_registry_core::{kernel::failover::fence_lost_writes, stored::StoreWrite};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Node, World};
 use crate::sim::{

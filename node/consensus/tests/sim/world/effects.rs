@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use axolotl_common::{PublicKey, Round, VoteKind};
 use axolotl_consensus::{Effect, Input, LogEntry, Message, MessageKind, message::Payload};
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World};
 use crate::sim::{

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use axolotl_common::{Epoch, Hash, Height, PublicKey, Round, SignedRecord};
 use axolotl_consensus::{ExecutionVerdict, Input, max_build_budget, timestamps};
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World};
 use crate::sim::{

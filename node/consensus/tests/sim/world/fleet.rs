@@ -18,7 +18,7 @@ use axolotl_registry_core::{
     reason::DeliberateStop,
     types::node::DepartureKind,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World};
 use crate::sim::{

@@ -6,7 +6,7 @@ use axolotl_consensus::{
     agent::{ActivationOutcome, AgentEvent},
 };
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, STATUS_EVERY, World};
 use crate::sim::{

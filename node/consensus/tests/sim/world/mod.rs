@@ -65,7 +65,7 @@ use axolotl_consensus::{
 };
 use axolotl_registry_core::instance::{RuntimeChange, RuntimeCommand};
 use bytes::Bytes;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
 use self::{

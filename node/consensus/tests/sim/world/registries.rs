@@ -16,7 +16,7 @@ use axolotl_common::{
 use axolotl_registry_core::{
     ClockReadings, Effect, InputOutcome, RegistryCore, plan::SeatChange, stored::StoreWrite,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World, callers::stranger, charter::appointee};
 use crate::sim::{

@@ -15,7 +15,7 @@ use axolotl_registry_core::{
     },
     types::recovery_state::StoreProvenance,
 };
-use rand::Rng;
+use rand::RngExt;
 
 use super::{Event, World};
 use crate::sim::{

@@ -37,7 +37,7 @@ impl World {
             .filter(|other| *other != node && self.answers(*other))
             .collect();
         let rng = &mut self.rng;
-        let chosen: Vec<_> = others.choose_multiple(rng, 2).copied().collect();
+        let chosen: Vec<_> = others.sample(rng, 2).copied().collect();
         for to in chosen {
             self.send_own(node, to, |from, to| Event::SyncAsked { from, to, above });
         }

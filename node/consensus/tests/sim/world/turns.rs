@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::{Height, KeyPrefix, Origin, PublicKey};
 use axolotl_consensus::LeaderTerms;
-use rand::Rng;
+use rand::RngExt;
 
 use super::World;
 use crate::sim::{invariants::Violation, net::Micros};

@@ -3,13 +3,13 @@
 use std::{cmp::Ordering, mem};
 
 use redb::{
-    AccessGuard, Key, Range, ReadOnlyTable, ReadTransaction, ReadableTableMetadata, StorageError,
-    Value,
+    AccessGuard, Key, Range, ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata,
+    StorageError, Value,
 };
 
 use crate::schema::Levels;
 
-type StoredEntry<K, V> = (AccessGuard<'static, K>, AccessGuard<'static, V>);
+type StoredEntry<'a, K, V> = (AccessGuard<'a, K>, AccessGuard<'a, V>);
 
 /// The levels that have entries at one checkpoint, the newest first.
 pub(in crate::state_store) struct LevelsView<K: Key + 'static, V: Value + 'static> {
@@ -42,9 +42,11 @@ impl<K: Key, V: Value> LevelsView<K, V> {
     pub(in crate::state_store) fn get(
         &self,
         key: &[u8],
-    ) -> Result<Option<AccessGuard<'static, V>>, StorageError> {
-        let find = |table: &ReadOnlyTable<K, V>| table.get(K::from_bytes(key)).transpose();
-        self.levels.iter().find_map(find).transpose()
+    ) -> Result<Option<AccessGuard<'_, V>>, StorageError> {
+        self.levels
+            .iter()
+            .find_map(|table| table.get(K::from_bytes(key)).transpose())
+            .transpose()
     }
 
     /// Returns the newest entry of each key from `first` to `last`, inclusive.
@@ -52,7 +54,7 @@ impl<K: Key, V: Value> LevelsView<K, V> {
         &self,
         first: &[u8],
         last: &[u8],
-    ) -> Result<MergedRange<K, V>, StorageError> {
+    ) -> Result<MergedRange<'_, K, V>, StorageError> {
         let mut levels = Vec::with_capacity(self.levels.len());
         for table in &self.levels {
             let mut rest = table.range(K::from_bytes(first)..=K::from_bytes(last))?;
@@ -66,13 +68,13 @@ impl<K: Key, V: Value> LevelsView<K, V> {
 
 /// Iterates over a range in ascending order. For each level that is not exhausted, newest first, it
 /// holds the next entry and an iterator over the rest.
-pub(in crate::state_store) struct MergedRange<K: Key + 'static, V: Value + 'static>(
-    Vec<(StoredEntry<K, V>, Range<'static, K, V>)>,
+pub(in crate::state_store) struct MergedRange<'a, K: Key + 'static, V: Value + 'static>(
+    Vec<(StoredEntry<'a, K, V>, Range<'a, K, V>)>,
 );
 
-impl<K: Key, V: Value> MergedRange<K, V> {
+impl<'a, K: Key, V: Value> MergedRange<'a, K, V> {
     /// Takes the next entry of a level, and removes the level if that was its last entry.
-    fn advance(&mut self, level: usize) -> Result<StoredEntry<K, V>, StorageError> {
+    fn advance(&mut self, level: usize) -> Result<StoredEntry<'a, K, V>, StorageError> {
         let (next, rest) = &mut self.0[level];
         Ok(match rest.next().transpose()? {
             Some(entry) => mem::replace(next, entry),
@@ -90,7 +92,7 @@ impl<K: Key, V: Value> MergedRange<K, V> {
     }
 
     /// Takes the newest entry with the lowest key, and skips older entries with that key.
-    fn take_lowest(&mut self) -> Result<StoredEntry<K, V>, StorageError> {
+    fn take_lowest(&mut self) -> Result<StoredEntry<'a, K, V>, StorageError> {
         let mut lowest = 0;
         let mut level = 1;
         while level < self.0.len() {
@@ -108,8 +110,8 @@ impl<K: Key, V: Value> MergedRange<K, V> {
     }
 }
 
-impl<K: Key, V: Value> Iterator for MergedRange<K, V> {
-    type Item = Result<StoredEntry<K, V>, StorageError>;
+impl<'a, K: Key, V: Value> Iterator for MergedRange<'a, K, V> {
+    type Item = Result<StoredEntry<'a, K, V>, StorageError>;
 
     fn next(&mut self) -> Option<Self::Item> {
         (!self.0.is_empty()).then(|| self.take_lowest())

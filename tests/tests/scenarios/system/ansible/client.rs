@@ -64,7 +64,7 @@ async fn send(
     receipts: watch::Sender<Receipts>,
 ) {
     let (from, to) = (SigningAccount::dev(0), SigningAccount::dev(1).address());
-    for nonce in first_nonce.. {
+    for nonce in first_nonce..u64::MAX {
         let signed = from.transfer(CHAIN_ID, nonce, to, U256::from(1), FEES);
         let started = Instant::now();
         let (acknowledged, fastest) = {

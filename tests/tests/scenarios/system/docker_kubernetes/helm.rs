@@ -108,7 +108,10 @@ async fn prepare(cluster: &KubernetesCluster, directory: &Path) -> anyhow::Resul
     // The follower calls the gateway by the name of its Service.
     let issued = rcgen::generate_simple_self_signed([GATEWAY, "gateway"].map(str::to_owned))?;
     fs::write(directory.join("cert.pem"), issued.cert.pem())?;
-    fs::write(directory.join("key.pem"), issued.key_pair.serialize_pem())?;
+    fs::write(
+        directory.join("key.pem"),
+        issued.signing_key.serialize_pem(),
+    )?;
     fs::write(directory.join("token"), TOKEN)?;
     cluster.create_namespace().await?;
     let from = format!("--from-file={}", directory.display());

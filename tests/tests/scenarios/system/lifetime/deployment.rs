@@ -113,7 +113,7 @@ impl Deployment {
         fs::write(shell.path().join("cert.pem"), issued.cert.pem())?;
         fs::write(
             shell.path().join("key.pem"),
-            issued.key_pair.serialize_pem(),
+            issued.signing_key.serialize_pem(),
         )?;
         shell.run(&format!("echo {TOKEN} >token")).await?;
         self.write_genesis(shell).await?;

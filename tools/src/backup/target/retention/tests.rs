@@ -6,7 +6,7 @@
 use axolotl_common::{
     Epoch, Hash, Height, NodeId, Timeline, TimelineAncestry, registry_api::BackupSummary,
 };
-use rand::{Rng, SeedableRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use super::*;

@@ -13,7 +13,7 @@ use axolotl_common::{
     membership::MAX_EPOCH_STEP,
 };
 use axolotl_storage::data_dir::VolumeIdentity;
-use rand::{Rng, SeedableRng, seq::IndexedRandom};
+use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use crate::{
