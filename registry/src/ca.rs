@@ -138,7 +138,7 @@ impl CertificateAuthority {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
         params.use_authority_key_identifier_extension = true;
 
-        let key = rcgen::KeyPair::generate()?;
+        let key = rcgen::KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let issued = params.signed_by(&key, &self.issuer)?;
 
         let chain = vec![issued.der().clone(), self.issuer.der().clone()];

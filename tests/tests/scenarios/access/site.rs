@@ -135,7 +135,7 @@ impl Site {
                 .timeout(CALL)
                 .build()?,
             gateway_port: free_port()?,
-            issuer_key: rcgen::KeyPair::generate()?,
+            issuer_key: rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
             request_counter: AtomicU64::new(now_ms()?),
         };
         site.start_services()?;
