@@ -1,8 +1,7 @@
 //! Typed data (EIP-712) from clients.
 //!
-//! `alloy-dyn-abi` expands the primary type recursively and without a limit: forty structs that
-//! each hold the next one twice take all memory, and a long chain of them overflows the stack. So
-//! the types are measured before the library expands them.
+//! `alloy-dyn-abi` expands the primary type recursively, and forty structs that each hold the next
+//! one twice make a huge tree. So the types are measured before the library expands them.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +12,8 @@ use serde_json::value::RawValue;
 
 use crate::{call::ClientCall, reply::Refused};
 
-/// The maximum number of members and array dimensions in the expanded primary type, and so its
-/// greatest depth. Permits and orders have some dozens.
+/// The maximum number of members and array dimensions in the expanded primary type. Permits and
+/// orders have some dozens. The library also limits the depth, to 80.
 const MAX_MEMBERS: usize = 256;
 /// Longest name of a member or of a type, bytes. Each struct in the message hashes them again.
 const MAX_NAME_BYTES: usize = 128;

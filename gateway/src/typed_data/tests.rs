@@ -29,7 +29,11 @@ fn hash(types: &Value) -> Result<B256, String> {
 
 #[test]
 fn the_deepest_type_within_the_limits_is_hashed() {
-    hash(&nested(MAX_MEMBERS / 2, &["a"], 1)).unwrap();
+    // The library allows 80 levels, and each struct in an array takes two.
+    hash(&nested(39, &["a"], 1)).unwrap();
+
+    let refusal = hash(&nested(MAX_MEMBERS / 2, &["a"], 1)).unwrap_err();
+    assert!(refusal.contains("recursion limit of 80"), "{refusal}");
 }
 
 #[test]
@@ -45,9 +49,15 @@ fn types_that_would_exhaust_memory_or_stack_are_refused() {
             TypedDataError::TooManyMembers,
         ),
         (nested(20_000, &["a"], 0), TypedDataError::TooManyValues),
-        (nested(1, &["a"], 1_000_000), TypedDataError::LongName),
+        (
+            nested(1, &["a"], MAX_NAME_BYTES / 2),
+            TypedDataError::LongName,
+        ),
         (nested(1, &["a", "a"], 1), TypedDataError::DuplicateMember),
     ] {
         assert_eq!(hash(&types), Err(Refused::invalid(expected).message));
     }
+
+    // The library's parser refuses this one, before the types can be measured.
+    hash(&nested(1, &["a"], 1_000_000)).unwrap_err();
 }
