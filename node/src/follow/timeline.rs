@@ -116,3 +116,31 @@ impl AdoptedBlockExecution for BlocklessLedgerStub {
         Err(AdoptedBlockFault::Size(block.len()).into())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use axolotl_common::membership::RecordKind;
+
+    use super::*;
+
+    #[test]
+    fn a_follower_that_release_9baa8710_found_abandoned_stays_so() {
+        let directory = tempfile::tempdir().unwrap();
+        let data = DataDir::open(directory.path()).unwrap();
+        assert!(!TimelineAbandonment::open(&data).unwrap().is_proven());
+
+        let fixture = "../tests/releases/abandoned-9baa8710.bin";
+        let records = directory.path().join("records");
+        fs::create_dir_all(&records).unwrap();
+        fs::copy(fixture, records.join("abandoned")).unwrap();
+
+        let abandonment = TimelineAbandonment::open(&data).unwrap();
+        assert!(abandonment.is_proven());
+        assert_eq!(
+            abandonment.record().unwrap().record.kind,
+            RecordKind::Restart
+        );
+    }
+}
