@@ -66,7 +66,9 @@ BUSY_BLOCKS = 61
 # A receipt that takes this long has waited for the template's pause of 250 ms.
 PAUSED_S = 0.2
 # The parts of `axolotl bench disk` that grow with every block, and those that expire or are reused. The rest is mostly the current state.
-PERMANENT = ("blocks", "state/transactions", "state/blocks", "state/logs", "state/addresses", "state/epochs")
+PERMANENT = ("blocks", "state/transactions", "state/blocks", "state/logs", "state/epochs")
+# Only observers, followers and development chains have it by default.
+ADDRESS_INDEX = ("state/addresses",)
 TEMPORARY = ("consensus", "state/account_history", "state/storage_history", "state/changes", "state/free")
 # The registry replaces nobody for this long after an operator has started a node.
 AFTER_START_S = 5
@@ -266,7 +268,7 @@ def disk(chain: Chain) -> Figures:
     # Two slow cores sustain this rate.
     nodes = disk_after(chain, 300_000, 1000)
     yield "Disk of a node, bytes a transfer", mean(node["bytes"] / node["transactions"] for node in nodes)
-    for name, prefixes in (("Permanent", PERMANENT), ("Temporary", TEMPORARY)):
+    for name, prefixes in (("Permanent", PERMANENT), ("Address index", ADDRESS_INDEX), ("Temporary", TEMPORARY)):
         yield f"{name}, bytes a transfer", mean(stored_bytes(node, prefixes) / node["transactions"] for node in nodes)
     yield "Archived, bytes a transfer", packed_history(chain)[0] / nodes[0]["transactions"]
 
@@ -277,7 +279,8 @@ def growth(chain: Chain) -> Figures:
         template["axolotl"]["timing"] = {"minBlockIntervalMs": 0, "emptyBlockIntervalMs": 10}
 
     nodes = disk_after(chain, 60_000, 600, "--workload", "erc20", "--holders", chain.scaled(1000))
-    yield "Permanent, bytes an ERC-20 transfer", mean(stored_bytes(node, PERMANENT) / node["transactions"] for node in nodes)
+    for name, prefixes in (("Permanent", PERMANENT), ("Address index", ADDRESS_INDEX)):
+        yield f"{name}, bytes an ERC-20 transfer", mean(stored_bytes(node, prefixes) / node["transactions"] for node in nodes)
     yield "Archived, bytes an ERC-20 transfer", packed_history(chain)[0] / nodes[0]["transactions"]
     chain.destroy()
     chain.start(edit=hurry)
