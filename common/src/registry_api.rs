@@ -71,7 +71,7 @@ pub use self::{
     upgrades::{DEFAULT_NODE_TIMEOUT_S, UpgradePhase, UpgradeRequest, UpgradeStatus},
     votes::{
         BlockProposalFaultReport, LatencyReport, NodeVotingFault, ReportedBlockProposalFaults,
-        SILENT_AFTER, SILENT_HEIGHTS, VoteReport, VotingFaultCode,
+        SILENT_AFTER, VoteReport, VotingFaultCode,
     },
     zones::{ZoneLossEffect, ZoneStatus, ZonesStatus},
 };

@@ -20,7 +20,7 @@ use crate::{
 pub const SILENT_AFTER: Duration = Duration::from_secs(8);
 /// How many decided heights a validator's last vote must also lag behind before it is silent. On an
 /// idle chain these are two empty blocks.
-pub const SILENT_HEIGHTS: u64 = 2;
+const SILENT_HEIGHTS: u64 = 2;
 
 /// The votes that a node has received from one validator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -48,9 +48,15 @@ pub struct VoteReport {
 impl VoteReport {
     /// Returns whether the reporting node, whose head is at `head`, considers the validator silent.
     pub fn is_silent(&self, head: Height) -> bool {
+        self.is_silent_for(SILENT_AFTER, head)
+    }
+
+    /// Returns whether the validator has missed several heights below `head`, and its votes have
+    /// been missing for at least `duration`.
+    pub fn is_silent_for(&self, duration: Duration, head: Height) -> bool {
         let is_missing_too_long = self
             .votes_missing_for_ms
-            .is_some_and(|ms| Duration::from_millis(ms) >= SILENT_AFTER);
+            .is_some_and(|ms| Duration::from_millis(ms) >= duration);
         let heights_behind = head.0.saturating_sub(self.last_vote_height.0);
         is_missing_too_long && heights_behind >= SILENT_HEIGHTS
     }

@@ -79,11 +79,7 @@ fn advice(state: &KernelState, deployment: &HealingDependencies<'_>, now: Now) -
 
     // Validators that have just returned are missing for the recovery until its next step.
     let observed = &deployment.observed;
-    let voters = observed
-        .seats
-        .iter()
-        .filter(|seat| seat.condition.is_voting());
-    let lacks_quorum = voters.count() < observed.current_quorum();
+    let lacks_quorum = observed.voting_count() < observed.current_quorum();
 
     match (remedy(state, deployment, now), recovery_advice, inhibitor) {
         (.., Some(inhibitor @ Inhibitor::ShutDown)) => inhibitor.into(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{Heartbeat, NodeState, Notice, SILENT_HEIGHTS},
+    registry_api::{Heartbeat, NodeState, Notice},
 };
 
 use super::{
@@ -444,11 +444,8 @@ impl ZoneCheck<'_> {
         let kernel = &self.cluster.kernel;
         let misses_votes = |beat: &Heartbeat| {
             beat.received_votes.iter().any(|report| {
-                let missing_for = report.votes_missing_for_ms.map(Duration::from_millis);
-                let heights_behind = beat.height.0.saturating_sub(report.last_vote_height.0);
                 report.validator == seat.member.public_key
-                    && missing_for >= Some(VOTE_OVERDUE_AFTER)
-                    && heights_behind >= SILENT_HEIGHTS
+                    && report.is_silent_for(VOTE_OVERDUE_AFTER, beat.height)
             })
         };
 
