@@ -712,11 +712,13 @@ fn a_newcomer_keeps_no_validator_from_registering_with_an_older_store() {
     for label in labels.iter().filter(|label| label.number() > Some(3)) {
         state.kernel.nodes.forget(label);
     }
-    let newcomer = try_register(&state, 9, None, Some(AdmissionTokenRights::Connect));
+    let label = NodeId::numbered(4);
+    let join = |requested| try_register(&state, 9, requested, Some(AdmissionTokenRights::Connect));
+    let newcomer = join(None);
     assert_eq!(newcomer.label, NodeId::numbered(5));
+    assert_eq!(join(Some(label.clone())).label, NodeId::numbered(5));
 
     // Had the store not known the validators yet, it would have chosen the label of one.
-    let label = NodeId::numbered(4);
     let namesake = NodeRecord {
         label: label.clone(),
         node_number: 4,

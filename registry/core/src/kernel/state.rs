@@ -11,7 +11,7 @@ use axolotl_common::{
 };
 
 use crate::{
-    Now,
+    MAX_NODE_NUMBER, Now,
     kernel::{
         feature_requests::FeaturePlannerRequests,
         fleet::{Fleet, lifecycle::ManagedNode},
@@ -404,6 +404,27 @@ impl KernelState {
         } else {
             highest_on_record.max(self.managed_nodes.highest_reserved_number())
         }
+    }
+
+    /// Returns the number for a new node.
+    ///
+    /// A store that is older than the chain may know validators that it has never numbered. They
+    /// count too, because a newcomer with the label of one could not get a seat beside it.
+    pub(crate) fn next_node_number(&self) -> u64 {
+        let highest = self
+            .validators_in_force()
+            .iter()
+            .filter_map(|member| member.node_id.number())
+            .filter(|number| *number < MAX_NODE_NUMBER)
+            .fold(self.highest_node_number(), u64::max);
+        highest + 1
+    }
+
+    /// Returns the validators of the epoch in force; none before the genesis.
+    pub(crate) fn validators_in_force(&self) -> &[Member] {
+        self.membership
+            .chain()
+            .map_or(&[], |chain| chain.validators_in_force.members())
     }
 
     /// Returns what is known about whether a node's process runs.

@@ -190,31 +190,11 @@ impl InstanceHandler<'_> {
         let record = StoredManagedNode {
             is_archive_node: archive,
             is_observer: matches!(need, SpawnReason::Observers { .. }),
-            ..StoredManagedNode::new(self.next_unused_number(), InstanceOrigin::Registry)
+            ..StoredManagedNode::new(self.state.next_node_number(), InstanceOrigin::Registry)
         };
         let node = record.label.clone();
         self.store_record(record);
         self.out.event(&ClusterEvent::NodeAdded { node, why: need });
-    }
-
-    /// Returns the number for a new node.
-    fn next_unused_number(&self) -> u64 {
-        let validators = self
-            .state
-            .membership
-            .chain()
-            .map_or(&[][..], |chain| chain.validators_in_force.members());
-
-        // A store from an older backup may have learned of validators whose numbers it never
-        // assigned. Skip those numbers, because labels must be unique within a validator set.
-        let mut number = self.state.highest_node_number() + 1;
-        while validators
-            .iter()
-            .any(|member| member.node_id.number() == Some(number))
-        {
-            number += 1;
-        }
-        number
     }
 
     /// Stores the decision to remove a node, and returns the command for it. The node's data stays.
@@ -385,7 +365,7 @@ impl InstanceHandler<'_> {
         let label = instance.node.clone();
         let number = match label.number() {
             Some(number) if number <= MAX_NODE_NUMBER => number,
-            _ => self.state.highest_node_number() + 1,
+            _ => self.state.next_node_number(),
         };
         self.store_record(StoredManagedNode {
             label,

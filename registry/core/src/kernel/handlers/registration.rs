@@ -14,6 +14,7 @@
 //! | unknown to this store, but in an epoch record | any | its label in that record, or `node{max+1}` if another key has that |
 //! | unknown | none requested | `node{max+1}` |
 //! | unknown | free | as requested |
+//! | unknown | of a validator that has yet to register | `node{max+1}` |
 //! | unknown | of another key that is alive | refused |
 //! | unknown | taken or reserved otherwise | `node{max+1}` |
 //!
@@ -408,7 +409,7 @@ fn admit_new_key(
         .chain()
         .and_then(|chain| chain.label_of(&record.public_key, record.volume_id));
     let label_in_chain = recorded_label.filter(|label| !nodes.contains_key(*label));
-    let next_number = next_node_number(state);
+    let next_number = state.next_node_number();
     let free_label = label_in_chain
         .cloned()
         .unwrap_or_else(|| NodeId::numbered(next_number));
@@ -469,20 +470,6 @@ fn admit_new_key(
     })
 }
 
-/// Returns a number that no node has had. The validators count even if they have not registered
-/// with this store yet: a newcomer with the label of one could not get a seat beside it.
-fn next_node_number(state: &KernelState) -> u64 {
-    let chain = state.membership.chain();
-    let validators = chain
-        .into_iter()
-        .flat_map(|chain| chain.validators_in_force.members());
-    let highest = validators
-        .filter_map(|member| member.node_id.number())
-        .filter(|number| *number < MAX_NODE_NUMBER)
-        .fold(state.highest_node_number(), u64::max);
-    highest + 1
-}
-
 /// Returns the record of the key that an instance ran so far, marked as superseded by `successor`.
 ///
 /// # Errors
@@ -529,7 +516,7 @@ fn label_for_request(
         let node = requested.clone();
         return Err(CallRefusal::LabelTaken { node });
     }
-    if !is_label_reserved(state, requested) {
+    if !is_label_reserved(state, requested, &record.public_key) {
         let label = requested.clone();
         return Ok((label.clone(), NodeLabelAssignment::AsRequested { label }));
     }
@@ -548,10 +535,17 @@ fn is_label_of_living_node(state: &KernelState, now: Now, label: &NodeId) -> boo
     node.is_some_and(|node| node.record.superseded_by.is_none()) && may_be_alive(state, now, label)
 }
 
-/// Returns whether a node cannot have a label by requesting it: another key or an instance has the
-/// label, another key has its number, or that number is far above all others.
-fn is_label_reserved(state: &KernelState, label: &NodeId) -> bool {
-    if state.nodes.all().contains_key(label) || state.managed_nodes.managed().contains_key(label) {
+/// Returns whether the new key `requester` cannot have a label by requesting it: another key or an
+/// instance has the label, another key has its number, or that number is far above all others.
+fn is_label_reserved(state: &KernelState, label: &NodeId, requester: &PublicKey) -> bool {
+    let is_on_record =
+        state.nodes.all().contains_key(label) || state.managed_nodes.managed().contains_key(label);
+    // A validator need not have registered with this store yet.
+    let belongs_to_other_validator = state
+        .validators_in_force()
+        .iter()
+        .any(|member| member.node_id == *label && member.public_key != *requester);
+    if is_on_record || belongs_to_other_validator {
         return true;
     }
     let Some(number) = label.number() else {
@@ -559,8 +553,7 @@ fn is_label_reserved(state: &KernelState, label: &NodeId) -> bool {
     };
 
     // Numbers are never reused, so one request for a very high number could exhaust them.
-    let next_number = state.highest_node_number() + 1;
-    let is_too_high = number >= next_number + MAX_NODE_NUMBER_JUMP;
+    let is_too_high = number >= state.next_node_number() + MAX_NODE_NUMBER_JUMP;
     is_too_high
         || state
             .nodes
