@@ -133,22 +133,21 @@ pub(super) fn is_preview(message: &[u8]) -> bool {
     matches!(message.first(), Some(&(TAG_WHOLE | TAG_PART)))
 }
 
-/// Decodes a message. A whole preview is its own first and last part.
-pub(super) fn decode(message: &[u8]) -> Option<PreviewPart> {
-    let (index, is_last, block) = match message {
+/// Decodes a message without copying it, as any peer can send one. A whole preview is its own first
+/// and last part.
+pub(super) fn decode(message: &Bytes) -> Option<PreviewPart> {
+    let (index, is_last, block) = match &message[..] {
         [TAG_WHOLE, block @ ..] => (0, true, block),
         [TAG_PART, index, is_last @ (0 | 1), block @ ..] => (*index, *is_last == 1, block),
         _ => return None,
     };
 
-    let height = Height(peek_header(block).ok()?.number);
-    let block = Bytes::copy_from_slice(block);
     Some(PreviewPart {
-        height,
+        height: Height(peek_header(block).ok()?.number),
         index: index.into(),
         is_last,
-        encoded_transactions: block.slice_ref(transactions_of(&block)?),
-        part_encoded_as_block: block,
+        encoded_transactions: message.slice_ref(transactions_of(block)?),
+        part_encoded_as_block: message.slice_ref(block),
     })
 }
 

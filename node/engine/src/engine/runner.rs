@@ -39,6 +39,7 @@ use axolotl_ledger::{base_fee::lowest_reachable, params::max_encoded_bytes};
 use axolotl_network::{GossipMessageToken, Network, SyncBlock};
 use axolotl_storage::{ConsensusLog, DataDir};
 use axolotl_txpool::{PoolWork, TxPool};
+use bytes::Bytes;
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::JoinSet,
@@ -956,7 +957,7 @@ impl EngineRunner {
     async fn on_consensus_gossip(
         &mut self,
         from: PublicKey,
-        bytes: &[u8],
+        bytes: &Bytes,
         token: GossipMessageToken,
         turn: &mut MessageBatchResults,
     ) -> Result<(), EngineError> {
@@ -985,7 +986,7 @@ impl EngineRunner {
     }
 
     /// Has the worker execute a part of a preview, if it is admitted as the current leader's.
-    async fn on_preview(&mut self, from: PublicKey, message: &[u8]) -> Result<(), EngineError> {
+    async fn on_preview(&mut self, from: PublicKey, message: &Bytes) -> Result<(), EngineError> {
         let limits = self.validator.driver().preview_limits();
         if let Some((limits, part)) = limits.zip(previews::decode(message)) {
             self.preview_scheduler.receive(&limits, from, part);

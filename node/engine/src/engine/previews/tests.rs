@@ -33,7 +33,7 @@ fn a_block_of_transfers_is_sent_whole_before_its_proposal_and_only_if_it_changes
 
     let (draft, messages) = build(900, transfer, 2_000, 3);
     assert_eq!(messages, [[&[TAG_WHOLE][..], &draft.encode()].concat()]);
-    let part = decode(&messages[0]).unwrap();
+    let part = decode(&messages[0].clone().into()).unwrap();
     assert_eq!((part.height, part.index), (Height(5), 0));
     assert!(part.is_last && part.part_encoded_as_block == draft.encode());
 }
@@ -62,7 +62,7 @@ fn a_slow_block_is_streamed_in_chunks_that_hold_all_its_transactions_and_that_ol
             assert!(is_preview(message) && Message::is_of_newer_release(message));
             assert_ne!(message[0], TAG_WHOLE);
 
-            let part = decode(message).unwrap();
+            let part = decode(&message.clone().into()).unwrap();
             assert_eq!(part.index, index);
             assert_eq!(part.is_last, index + 1 == messages.len());
             transactions.extend(part.encoded_transactions);
@@ -84,8 +84,8 @@ fn a_streamed_block_chunk_that_is_truncated_or_has_an_unknown_flag_does_not_deco
     let (_, messages) = build(2, Duration::from_millis(1), 3, 1);
     let mut message = messages[0].clone();
     for length in 0..message.len() {
-        assert_eq!(decode(&message[..length]), None);
+        assert_eq!(decode(&Bytes::copy_from_slice(&message[..length])), None);
     }
     message[2] = 2;
-    assert_eq!(decode(&message), None);
+    assert_eq!(decode(&message.into()), None);
 }

@@ -345,7 +345,7 @@ impl World {
             deadline: Some(Instant::now() + Duration::from_secs(60)),
         };
         let message = previews::encode_part(0, true, &Block::new(header, Vec::new(), Vec::new()));
-        let part = previews::decode(&message).unwrap();
+        let part = previews::decode(&message.into()).unwrap();
         self.worker.preview(&part, &limit).unwrap();
     }
 }

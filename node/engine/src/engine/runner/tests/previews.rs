@@ -126,7 +126,7 @@ fn apply(fault: Fault, parts: &mut Vec<Part>) {
 
 async fn deliver(bench: &mut Bench, parts: &[Part]) {
     for part in parts {
-        let message = encode_part(part.index as u8, part.is_last, &part.block);
+        let message = encode_part(part.index as u8, part.is_last, &part.block).into();
         let delivered = bench.runner.on_preview(part.from, &message);
         delivered.await.unwrap();
     }
