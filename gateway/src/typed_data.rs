@@ -1,19 +1,24 @@
 //! Typed data (EIP-712) from clients.
 //!
-//! `alloy-dyn-abi` expands the primary type recursively, and forty structs that each hold the next
-//! one twice make a huge tree. So the types are measured before the library expands them.
+//! Hashing expands the primary type recursively: forty structs that each hold the next one twice
+//! would take all memory, and a long chain of them would overflow the stack. So the types are
+//! measured first.
+
+mod encoding;
 
 use std::collections::BTreeSet;
 
-use alloy_dyn_abi::{Eip712Types, TypedData};
-use alloy_primitives::{Address, B256};
+use alloy_dyn_abi::Eip712Domain;
+use alloy_primitives::{Address, B256, Keccak256};
 use axolotl_common::json;
-use serde_json::value::RawValue;
+use serde::Deserialize;
+use serde_json::{Value, value::RawValue};
 
+use self::encoding::StructTypes;
 use crate::{call::ClientCall, reply::Refused};
 
-/// The maximum number of members and array dimensions in the expanded primary type. Permits and
-/// orders have some dozens. The library also limits the depth, to 80.
+/// The maximum number of members and array dimensions in the expanded primary type, and so its
+/// greatest depth. Permits and orders have some dozens.
 const MAX_MEMBERS: usize = 256;
 /// Longest name of a member or of a type, bytes. Each struct in the message hashes them again.
 const MAX_NAME_BYTES: usize = 128;
@@ -37,6 +42,33 @@ enum TypedDataError {
     DuplicateMember,
 }
 
+/// The document that a client asks to sign.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct TypedData {
+    #[serde(default)]
+    domain: Eip712Domain,
+    types: StructTypes,
+    primary_type: String,
+    #[serde(default)]
+    message: Value,
+}
+
+impl TypedData {
+    /// Returns the hash to sign. The types must have passed [`check_types`].
+    fn signing_hash(&self) -> alloy_dyn_abi::Result<B256> {
+        let mut hasher = Keccak256::new();
+        hasher.update([0x19, 0x01]);
+        hasher.update(self.domain.separator());
+
+        // Wallets leave out the message if the domain itself is to be signed.
+        if self.primary_type != "EIP712Domain" {
+            hasher.update(self.types.hash_struct(&self.primary_type, &self.message)?);
+        }
+        Ok(hasher.finalize())
+    }
+}
+
 /// Reads the parameters of `eth_signTypedData`: the account, and the hash that it signs.
 pub(crate) fn read(call: &ClientCall) -> Result<(Address, B256), Refused> {
     let (address, data): (Address, Box<RawValue>) = call.params().map_err(Refused::invalid)?;
@@ -52,28 +84,28 @@ pub(crate) fn read(call: &ClientCall) -> Result<(Address, B256), Refused> {
     }
 
     let data: TypedData = serde_json::from_str(&text).map_err(Refused::invalid)?;
-    check_types(&(&data.resolver).into(), &data.primary_type).map_err(Refused::invalid)?;
-    let hash = data.eip712_signing_hash().map_err(Refused::invalid)?;
+    check_types(&data.types, &data.primary_type).map_err(Refused::invalid)?;
+    let hash = data.signing_hash().map_err(Refused::invalid)?;
     Ok((address, hash))
 }
 
-/// Walks the expansion of the primary type until it ends or exceeds a limit. Unknown types are left
-/// to the library.
-fn check_types(types: &Eip712Types, primary: &str) -> Result<(), TypedDataError> {
+/// Walks the expansion of the primary type until it ends or exceeds a limit. Unknown types are
+/// refused later, when the message is hashed.
+fn check_types(types: &StructTypes, primary: &str) -> Result<(), TypedDataError> {
     let mut unvisited_types = vec![primary];
     let mut member_count = 0;
 
     while let Some(name) = unvisited_types.pop() {
         let mut member_names = BTreeSet::new();
-        for member in types.get(name).into_iter().flatten() {
-            if member.name().len().max(member.type_name().len()) > MAX_NAME_BYTES {
+        for member in types.members_of(name).into_iter().flatten() {
+            if member.name.len().max(member.type_name.len()) > MAX_NAME_BYTES {
                 return Err(TypedDataError::LongName);
             }
             // Members with the same name would each get a copy of the one value.
-            if !member_names.insert(member.name()) {
+            if !member_names.insert(&member.name) {
                 return Err(TypedDataError::DuplicateMember);
             }
-            member_count += 1 + member.type_name().matches('[').count();
+            member_count += 1 + member.type_name.matches('[').count();
             if member_count > MAX_MEMBERS {
                 return Err(TypedDataError::TooManyMembers);
             }

@@ -1,4 +1,5 @@
-use serde_json::{Value, json};
+use alloy_primitives::keccak256;
+use serde_json::json;
 
 use super::*;
 use crate::call::{RequestCalls, request};
@@ -15,7 +16,10 @@ fn nested(depth: usize, members: &[&str], dimensions: usize) -> Value {
 }
 
 fn hash(types: &Value) -> Result<B256, String> {
-    let data = json!({ "types": types, "primaryType": "T0", "message": { "a": [] } });
+    hash_document(&json!({ "types": types, "primaryType": "T0", "message": { "a": [] } }))
+}
+
+fn hash_document(data: &Value) -> Result<B256, String> {
     let params = json!([Address::ZERO, data.to_string()]);
     let RequestCalls::One(call) =
         RequestCalls::read(&request("1", "eth_signTypedData_v4", &params))
@@ -29,11 +33,7 @@ fn hash(types: &Value) -> Result<B256, String> {
 
 #[test]
 fn the_deepest_type_within_the_limits_is_hashed() {
-    // The library allows 80 levels, and each struct in an array takes two.
-    hash(&nested(39, &["a"], 1)).unwrap();
-
-    let refusal = hash(&nested(MAX_MEMBERS / 2, &["a"], 1)).unwrap_err();
-    assert!(refusal.contains("recursion limit of 80"), "{refusal}");
+    hash(&nested(MAX_MEMBERS / 2, &["a"], 1)).unwrap();
 }
 
 #[test]
@@ -49,15 +49,76 @@ fn types_that_would_exhaust_memory_or_stack_are_refused() {
             TypedDataError::TooManyMembers,
         ),
         (nested(20_000, &["a"], 0), TypedDataError::TooManyValues),
-        (
-            nested(1, &["a"], MAX_NAME_BYTES / 2),
-            TypedDataError::LongName,
-        ),
+        (nested(1, &["a"], 1_000_000), TypedDataError::LongName),
         (nested(1, &["a", "a"], 1), TypedDataError::DuplicateMember),
     ] {
         assert_eq!(hash(&types), Err(Refused::invalid(expected).message));
     }
+}
 
-    // The library's parser refuses this one, before the types can be measured.
-    hash(&nested(1, &["a"], 1_000_000)).unwrap_err();
+#[test]
+fn every_kind_of_member_is_hashed_as_the_library_hashes_it() {
+    let members = |members: &[(&str, &str)]| -> Value {
+        let member = |(kind, name): &(&str, &str)| json!({ "type": kind, "name": name });
+        members.iter().map(member).collect()
+    };
+    let party = json!({ "wallet": Address::repeat_byte(7), "tag": { "text": "é" } });
+    let mut data = json!({
+        "domain": { "name": "Exchange", "version": "2", "chainId": 7777 },
+        "types": {
+            "Order": members(&[
+                ("Party[2]", "parties"),
+                ("Asset[]", "assets"),
+                ("int16[2][]", "grid"),
+                ("bytes", "call"),
+                ("bytes3", "code"),
+                ("bool", "open"),
+            ]),
+            "Party": members(&[("address", "wallet"), ("Ns:Tag", "tag")]),
+            "Asset": members(&[("uint256", "amount"), ("Ns:Tag", "tag")]),
+            "Ns:Tag": members(&[("string", "text")]),
+            "Unused": members(&[("bool", "flag")]),
+        },
+        "message": {
+            "parties": [party, party],
+            "assets": [],
+            "grid": [[-1, 2], [3, "-4"]],
+            "call": "0x0102",
+            "code": "0x010203",
+            "open": true,
+        },
+    });
+
+    for primary_type in ["Order", "EIP712Domain"] {
+        data["primaryType"] = primary_type.into();
+        let reference: alloy_dyn_abi::TypedData = serde_json::from_value(data.clone()).unwrap();
+        let expected = reference.eip712_signing_hash().unwrap();
+        assert_eq!(hash_document(&data), Ok(expected), "{primary_type}");
+    }
+}
+
+#[test]
+fn a_member_whose_name_is_no_identifier_is_hashed() {
+    let data = json!({
+        "types": { "Order": [{ "type": "uint8", "name": "order-id" }] },
+        "primaryType": "Order",
+        "message": { "order-id": 5 },
+    });
+
+    let order = [
+        keccak256("Order(uint8 order-id)").0,
+        B256::with_last_byte(5).0,
+    ];
+    let domain = keccak256(keccak256("EIP712Domain()"));
+    let signed = [&[0x19, 0x01], &domain[..], &keccak256(order.concat())[..]];
+    assert_eq!(hash_document(&data), Ok(keccak256(signed.concat())));
+}
+
+#[test]
+fn a_tuple_or_an_unknown_type_is_refused_with_its_cause() {
+    for (type_name, cause) in [("(bool,bool)[]", "no tuple types"), ("Absent[]", "Absent")] {
+        let types = json!({ "T0": [{ "name": "a", "type": type_name }] });
+        let refusal = hash(&types).unwrap_err();
+        assert!(refusal.contains(cause), "{refusal}");
+    }
 }
