@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use axolotl_client::{
-    http::rpc_client,
+    http::{RpcEndpoint, rpc_client},
     json_rpc::JsonRpcClient,
     options::{
         CALL_TIMEOUT, EndpointArgs, RegistryArgs, RpcArgs, WHICH_CHAIN, check_url, read_token,
@@ -247,20 +247,12 @@ pub(crate) fn rpc(args: &RpcArgs, sources: &SettingSources) -> anyhow::Result<Js
 /// Returns the JSON-RPC endpoint of the chain, for a command that has a client of its own.
 ///
 /// # Errors
-/// When the chain is ambiguous or stopped, or the URL is invalid.
-pub fn rpc_endpoint(args: &EndpointArgs, sources: &SettingSources) -> anyhow::Result<EndpointArgs> {
+/// When the chain is ambiguous or stopped, or the URL or the token's file is invalid.
+pub fn rpc_endpoint(args: &EndpointArgs, sources: &SettingSources) -> anyhow::Result<RpcEndpoint> {
     check_url("--rpc", &args.rpc_url)?;
 
-    let mut endpoint = args.clone();
-    match ChainArgs::of_settings(sources).find(sources, ChainSearchPurpose::Rpc)? {
-        LocatedChain::Url { url } => endpoint.rpc_url = url,
-        LocatedChain::Local(chain) => {
-            let (url, chain_token_file) = chain.endpoint()?;
-            endpoint.rpc_url = url;
-            endpoint.token.rpc_token_file = endpoint.token.rpc_token_file.or(chain_token_file);
-        }
-    }
-    Ok(endpoint)
+    let target = ChainArgs::of_settings(sources).find(sources, ChainSearchPurpose::Rpc)?;
+    endpoint_at(&target, args, sources)
 }
 
 /// Returns a JSON-RPC client of a chain that was already found.
@@ -269,6 +261,15 @@ pub(crate) fn rpc_at(
     args: &EndpointArgs,
     sources: &SettingSources,
 ) -> anyhow::Result<JsonRpcClient> {
+    let RpcEndpoint { url, token, trust } = endpoint_at(target, args, sources)?;
+    rpc_client(&url, trust, token.as_ref(), CALL_TIMEOUT)
+}
+
+fn endpoint_at(
+    target: &LocatedChain,
+    args: &EndpointArgs,
+    sources: &SettingSources,
+) -> anyhow::Result<RpcEndpoint> {
     let (url, chain_token_file) = match target {
         LocatedChain::Url { url } => (url.clone(), None),
         LocatedChain::Local(chain) => chain.endpoint()?,
@@ -284,12 +285,8 @@ pub(crate) fn rpc_at(
         _ => args.token.read()?,
     };
 
-    rpc_client(
-        &url,
-        rpc_trust(target, sources),
-        token.as_ref(),
-        CALL_TIMEOUT,
-    )
+    let trust = rpc_trust(target, sources);
+    Ok(RpcEndpoint { url, token, trust })
 }
 
 /// Returns the CAs to trust for JSON-RPC: the system's, plus `CA_FILE` or else a local chain's CA.

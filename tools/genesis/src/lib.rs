@@ -19,6 +19,7 @@ use std::{
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
 use axolotl_client::{
+    http::RpcEndpoint,
     options::{EndpointArgs, OutputArgs, parse_duration},
     output::{self, UsageError},
     table,
@@ -57,7 +58,7 @@ pub use self::{
 };
 
 /// Returns the endpoint of the chain that the user means, which may be one on this machine.
-pub type FindChain<'a> = &'a dyn Fn(&EndpointArgs) -> anyhow::Result<EndpointArgs>;
+pub type FindChain<'a> = &'a dyn Fn(&EndpointArgs) -> anyhow::Result<RpcEndpoint>;
 
 /// Arguments of `axolotl genesis`.
 #[derive(Args, Clone, Debug)]

@@ -17,6 +17,7 @@ use std::{
 use alloy_primitives::{B256, U64};
 use anyhow::{Context, ensure};
 use axolotl_client::{
+    http::RpcEndpoint,
     options::{EndpointArgs, OutputArgs},
     output::{self, UsageError},
     table,
@@ -116,13 +117,10 @@ struct VerificationReport {
 
 /// Prints the report, and fails if there is a difference.
 pub(super) fn run(args: &VerifyArgs, find_chain: FindChain<'_>) -> anyhow::Result<ExitCode> {
-    let args = &VerifyArgs {
-        endpoint: find_chain(&args.endpoint)?,
-        ..args.clone()
-    };
+    let new_chain = find_chain(&args.endpoint)?;
 
     let progress = output::long_bar(0).with_finish(ProgressFinish::AndClear);
-    let report = verify(args, &progress);
+    let report = verify(args, new_chain, &progress);
     progress.finish_and_clear();
     let report = report?;
 
@@ -139,17 +137,18 @@ pub(super) fn run(args: &VerifyArgs, find_chain: FindChain<'_>) -> anyhow::Resul
     })
 }
 
-fn verify(args: &VerifyArgs, progress: &ProgressBar) -> anyhow::Result<VerificationReport> {
+fn verify(
+    args: &VerifyArgs,
+    new_chain: RpcEndpoint,
+    progress: &ProgressBar,
+) -> anyhow::Result<VerificationReport> {
     ensure!(
         (1..=MAX_SAMPLES).contains(&args.samples_per_kind),
         UsageError(format!("--samples: expected 1 to {MAX_SAMPLES}"))
     );
     let samples = args.samples_per_kind as usize;
 
-    // Connect to the new chain directly. As in a gateway, the proxy is only for the old node.
-    let new_token = args.endpoint.token.rpc_token_file.as_deref();
-    let direct = args.connection.without_proxy();
-    let new = direct.connect("--rpc", &args.endpoint.rpc_url, new_token, progress)?;
+    let new = args.connection.connect_to_new_chain(new_chain, progress)?;
 
     let old_token = args.old_node_token_file.as_deref();
     let connect_old = |url: &String| {

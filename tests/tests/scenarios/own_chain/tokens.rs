@@ -312,3 +312,25 @@ async fn an_allow_list_entry_that_matches_no_rpc_method_causes_a_warning() -> an
     .await?;
     machine.type_in("down --wipe").await.map(drop)
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn genesis_verify_sends_the_gateways_token_and_not_that_of_the_nodes() -> anyhow::Result<()> {
+    let mut machine = Machine::prepare()?;
+    machine.variables = vec![("AXOLOTL_CONFIG".to_owned(), "chain.toml".to_owned())];
+    let settings = "rpc_token_file = 'nodes.token'\ngateway_token_file = 'gateway.token'\n";
+    for (file, text) in [
+        ("chain.toml", settings),
+        ("nodes.token", ADMIN),
+        ("gateway.token", SHOP),
+    ] {
+        fs::write(machine.cluster.home().join(file), text)?;
+    }
+    machine.type_in("up --detach --nodes 1").await?;
+
+    // Only the chain's answer shows that it continues no other.
+    machine
+        .refuses("genesis verify --history copy", "begins at block 0")
+        .await?;
+    machine.type_in("down").await?;
+    machine.cluster.finish().await
+}
