@@ -2,7 +2,8 @@
 //! chain.
 
 use std::{
-    fs, io,
+    fs,
+    io::{self, Read},
     os::unix::fs::{DirBuilderExt, PermissionsExt, symlink},
     path::{Path, PathBuf},
     process::{Command, ExitCode},
@@ -55,9 +56,7 @@ pub(super) fn build(tag: &str) -> anyhow::Result<Vec<(String, bool)>> {
 
 /// Does what [`build`] does, for the given stages of the Dockerfile.
 pub(super) fn build_targets(tag: &str, targets: &[&str]) -> anyhow::Result<Vec<(String, bool)>> {
-    let mut hasher = Sha256::new_with_prefix(DOCKERFILE);
-    hasher.update(fs::read(PROGRAM)?);
-    let inputs = hex::encode(hasher.finalize());
+    let inputs = digest_of_inputs()?;
 
     // The build context is a copy of the program, so create it only when an image needs it.
     let mut context = None;
@@ -84,6 +83,19 @@ pub(super) fn build_targets(tag: &str, targets: &[&str]) -> anyhow::Result<Vec<(
         images.push((image, !is_current));
     }
     Ok(images)
+}
+
+/// Returns the value of [`INPUTS_LABEL`] for this program.
+fn digest_of_inputs() -> io::Result<String> {
+    let mut hasher = Sha256::new_with_prefix(DOCKERFILE);
+    let mut program = fs::File::open(PROGRAM)?;
+    let mut buffer = vec![0; 64 << 10];
+    loop {
+        match program.read(&mut buffer)? {
+            0 => return Ok(hex::encode(hasher.finalize())),
+            length => hasher.update(&buffer[..length]),
+        }
+    }
 }
 
 /// A temporary directory with the Dockerfile and the image's files.
