@@ -126,9 +126,9 @@ impl TextHasher {
         self.update(&padding);
 
         let mut hash = Hash([0; 32]);
-        let (words, _) = hash.0.as_chunks_mut();
-        for (bytes, word) in words.iter_mut().zip(self.0.sha256_state) {
-            *bytes = word.to_be_bytes();
+        let (chunks, _) = hash.0.as_chunks_mut();
+        for (chunk, state_value) in chunks.iter_mut().zip(self.0.sha256_state) {
+            *chunk = state_value.to_be_bytes();
         }
         hash
     }

@@ -141,10 +141,15 @@ def add_base(chain: Chain, archive: Path, password: Path) -> int:
     return int(json.loads(report)["height"])
 
 
+def write_password(chain: Chain) -> Path:
+    password = chain.directory / "password"
+    password.write_text("the password of a benchmark\n")
+    return password
+
+
 def packed_history(chain: Chain) -> tuple[float, int]:
     """Starts a stopped chain, and archives it. Returns the bytes of its history in the archive, and the number of those blocks."""
-    archive, password = chain.directory / "archive", chain.directory / "password"
-    password.write_text("the password of a benchmark\n")
+    archive, password = chain.directory / "archive", write_password(chain)
     chain.start(settings={"BACKUP_PASSWORD_FILE": str(password)})
     blocks = add_base(chain, archive, password)
     size = 1e6 * megabytes(archive / "packs")
@@ -165,8 +170,7 @@ def archive_and_restore(chain: Chain, name: str, blocks: int) -> Iterator[tuple[
         add_base(chain, archive, password)
         return commands_cpu() + cpu_seconds(voters()) - before
 
-    archive, password = chain.directory / f"archive-{blocks}", chain.directory / "password"
-    password.write_text("the password of a benchmark\n")
+    archive, password = chain.directory / f"archive-{blocks}", write_password(chain)
     start_old(chain, blocks, 2, BACKUP_PASSWORD_FILE=str(password))
     base()
     before = megabytes(archive)
