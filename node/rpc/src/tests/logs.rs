@@ -156,3 +156,26 @@ async fn logs_that_overflow_a_batch_response_are_returned_by_the_next_filter_pol
         all["result"]
     );
 }
+
+/// Backfill passes through the same state: it writes a block before the block's index entries.
+#[tokio::test]
+async fn the_logs_of_a_single_block_are_found_while_the_index_lacks_that_block() {
+    let (peer, fixture) = (chain(), chain());
+    emit(&peer, &[1, 1, 1]).await;
+    emit(&fixture, &[1]).await;
+    let emitter = fixture.account.address().create(0);
+    let query = json!([{ "fromBlock": "0x1", "toBlock": "0x1", "address": emitter }]);
+    let expected = ok(&peer.rpc(), "eth_getLogs", query.clone()).await;
+    assert_eq!(expected.as_array().unwrap().len(), 1);
+
+    // Adopting a later state replaces the index, and leaves the first block in the block log.
+    let mut snapshot = Vec::new();
+    peer.context.chain.close().unwrap();
+    let exporter = peer.context.chain.snapshots();
+    exporter.stream(&mut snapshot, false).unwrap();
+    let chain = &fixture.context.chain;
+    chain.snapshots().import(&mut &snapshot[..]).unwrap();
+    assert_eq!(chain.oldest_block().0, 3);
+
+    assert_eq!(ok(&fixture.rpc(), "eth_getLogs", query).await, expected);
+}
