@@ -173,34 +173,48 @@ impl Play {
 
     /// A snapshot with memory: the processes of the old copy have passed every check at startup before they meet the later archive.
     async fn wake_old_copy(&mut self) -> anyhow::Result<()> {
+        self.start_old_copy_with_old_archive().await?;
+        self.meet_later_archive().await?;
+        self.restore().await
+    }
+
+    fn swap_archives(&self) -> anyhow::Result<()> {
+        let shell = &self.site.shell;
+        for (from, to) in [
+            ("archive", "swapped"),
+            ("old-archive", "archive"),
+            ("swapped", "old-archive"),
+        ] {
+            fs::rename(shell.path(from), shell.path(to))?;
+        }
+        Ok(())
+    }
+
+    async fn start_old_copy_with_old_archive(&mut self) -> anyhow::Result<()> {
         // The archived branch is to be the longer one, which `restore` keeps without being asked.
         self.site.transfer(20, 0).await?;
         self.site.shell.archived(self.site.last_block()).await?;
+
         self.revert(self.site.validators, true).await?;
-        let (site, shell) = (&self.site, &self.site.shell);
-        let swap = || {
-            for (from, to) in [
-                ("archive", "swapped"),
-                ("old-archive", "archive"),
-                ("swapped", "old-archive"),
-            ] {
-                fs::rename(shell.path(from), shell.path(to))?;
-            }
-            Ok(())
-        };
-        swap()?;
-        shell.up(self.variables, "").await?;
-        self.voters().await?;
-        shell.archived(site.gateway.block_number().await?).await?;
-        site.suspended(swap)?;
+        self.swap_archives()?;
+        self.site.shell.up(self.variables, "").await?;
+        self.voters().await.map(drop)
+    }
+
+    /// Puts the later archive back, and waits for the alarm.
+    async fn meet_later_archive(&self) -> anyhow::Result<()> {
+        let site = &self.site;
+        site.shell
+            .archived(site.gateway.block_number().await?)
+            .await?;
+        site.suspended(|| self.swap_archives())?;
 
         // Nothing can prevent the first block of the second branch, though the archiver may be faster.
         println!(
             "{:?}",
             load::transact(&site.gateway, 2, Duration::from_secs(5)).await
         );
-        site.until("an alarm", needs_restore).await?;
-        self.restore().await
+        site.until("an alarm", needs_restore).await.map(drop)
     }
 
     async fn heals_or_halts(&self) -> anyhow::Result<()> {
@@ -249,7 +263,8 @@ fn needs_restore(status: &StatusResponse) -> bool {
         || (!status.is_consensus_possible && (advice(status).is_some() || has_nobody))
 }
 
-async fn play(story: Story, dice: Dice) -> anyhow::Result<()> {
+/// Starts a chain, and plays a story up to its disk loss.
+async fn play_eras(story: &Story, dice: Dice) -> anyhow::Result<Play> {
     println!("{story:?}");
     let variables = if story.has_archive { TO_DIRECTORY } else { "" };
     let site = Site::new(
@@ -275,6 +290,11 @@ async fn play(story: Story, dice: Dice) -> anyhow::Result<()> {
             play.live(*era).await?;
         }
     }
+    Ok(play)
+}
+
+async fn play(story: Story, dice: Dice) -> anyhow::Result<()> {
+    let mut play = play_eras(&story, dice).await?;
     match story.loss {
         DiskLoss::Tails {
             nodes,
@@ -365,6 +385,51 @@ async fn a_deployment_reverted_to_a_disk_snapshot_from_before_a_recovery_does_no
 async fn resuming_a_deployment_from_an_old_vm_snapshot_raises_an_alarm_and_keeps_the_archive_intact()
 -> anyhow::Result<()> {
     scripted(Story::of_four(&[Era::Snapshot], DiskLoss::RevertWithMemory)).await
+}
+
+/// The steps of "The chain has forked" in docs/disasters.md.
+#[tokio::test]
+async fn after_a_fork_the_nodes_branch_continues_from_a_snapshot_with_a_new_archive()
+-> anyhow::Result<()> {
+    let story = Story::of_four(&[Era::Snapshot], DiskLoss::RevertWithMemory);
+    let mut play = play_eras(&story, Dice::new("composed")).await?;
+    play.start_old_copy_with_old_archive().await?;
+    let abandoned = play.site.receipts.pop().context("no receipt")?;
+    play.site.receipts.truncate(3);
+    play.site.transfer(2, 3).await?;
+    play.meet_later_archive().await?;
+
+    let mut site = play.site;
+    let shell = &site.shell;
+    shell.run("down").await?;
+    shell.output("restore --dry-run").await?;
+    fs::rename(shell.path("chain"), shell.path("forked"))?;
+    let data = "forked/nodes/node1/data";
+    shell
+        .run(&format!(
+            "snapshot export --data-dir {data} --blocks chain.snapshot"
+        ))
+        .await?;
+    let settings = "backup_url = 'new-archive'\nbackup_password_file = 'pass'\n";
+    fs::write(shell.path("chain.toml"), settings)?;
+    shell
+        .run(&format!(
+            "restore chain.snapshot --genesis {data}/genesis.json \
+             --authority-key forked/registry/authority_key --config chain.toml {CONSENTS}"
+        ))
+        .await?;
+
+    ensure!(
+        site.gateway.receipt(abandoned.hash).await?.is_none(),
+        "the archive's branch goes on"
+    );
+    site.transfer(2, 1).await?;
+    site.shell.archived(site.last_block()).await?;
+    for archive in ["archive", "new-archive"] {
+        let verify = format!("backup verify {archive} --password-file pass");
+        site.shell.run(&verify).await?;
+    }
+    site.cut_power().await
 }
 
 #[tokio::test]
