@@ -24,6 +24,7 @@
 //! | `rebuild` | each machine in turn destroyed, and rebuilt by `site.yml` |
 //! | `replace` | a fourth machine; `remove.yml` for a live machine and a dead one |
 //! | `rotate` | after `remove.yml` and both runs of `rotate.yml`, a copy of the removed disk opens nothing |
+//! | `keep-key` | `rotate.yml` with `keep_authority_key` replaces every secret but that key |
 //! | `two-lost` | `site.yml` refuses; `restore.yml` keeps the blocks that only the survivor has |
 //! | `all-lost` | `site.yml` refuses; `restore.yml` brings back what the archive held |
 //! | `consortium` | docs/consortium.md with four inventories, on machines of its own: `tests/machines/consortium.py` |

@@ -14,7 +14,7 @@ use super::{
 };
 
 /// Those that must raise no alert come first, because the registry does not repeat an alert about an event for a while.
-pub(super) const STAGES: [&str; 12] = [
+pub(super) const STAGES: [&str; 13] = [
     "reboot",
     "upgrade",
     "settings",
@@ -25,6 +25,7 @@ pub(super) const STAGES: [&str; 12] = [
     "rebuild",
     "replace",
     "rotate",
+    "keep-key",
     "two-lost",
     "all-lost",
 ];
@@ -119,6 +120,7 @@ impl<'a> Operations<'a> {
             "impostors" => Box::pin(impostors::are_refused(&self.site)).await,
             "team" => Box::pin(team::alternates(self)).await,
             "rotate" => Box::pin(rotation::after_a_theft(self)).await,
+            "keep-key" => Box::pin(rotation::keeping_the_authority_key(self)).await,
             "rebuild" => Box::pin(self.rebuild_each()).await,
             "replace" => Box::pin(self.replace_machines()).await,
             "two-lost" => Box::pin(self.lose_two()).await,

@@ -84,6 +84,28 @@ pub(super) async fn after_a_theft(operations: &mut Operations<'_>) -> anyhow::Re
     site.is_converged().await
 }
 
+/// Rotates a site that has offline keys, but keeps its authority key. Only the first run is asked to.
+pub(super) async fn keeping_the_authority_key(
+    operations: &mut Operations<'_>,
+) -> anyhow::Result<()> {
+    let site = operations.site.clone();
+    let authority_key = async || {
+        let authority = site.status().await?.authority;
+        anyhow::Ok(authority.context("no authority")?.key)
+    };
+    let old_key = authority_key().await?;
+    secrets::steal(&site, site.machines[0]).await?;
+
+    let report = operations
+        .roll("rotate.yml -e keep_authority_key=true")
+        .await?;
+    ensure!(report.contains("Not rotated, as you asked"), "{report}");
+    operations.roll(SECOND_RUN).await?;
+
+    ensure!(authority_key().await? == old_key, "the key was replaced");
+    secrets::opens(&site, |name| *name == "registry-ca").await
+}
+
 /// Deploys with the playbooks of 0.4, and with its package if `AXOLOTL_OLD_PACKAGE` names it. Then upgrades, rotates and restores.
 pub(super) async fn from_0_4(site: Site<'_>) -> anyhow::Result<()> {
     let (bed, mut old) = (site.bed, site.clone());
