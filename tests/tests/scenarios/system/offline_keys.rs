@@ -97,6 +97,26 @@ async fn heals(cluster: &mut Cluster) -> anyhow::Result<()> {
     cluster.wait_healthy(4, AGAIN).await.map(drop)
 }
 
+/// Waits until a validator holds a change that it does not vote for yet. Returns the validator's
+/// URL, and the change.
+async fn wait_for_delayed_change(
+    cluster: &Cluster,
+) -> anyhow::Result<(String, PendingRecordReport)> {
+    let validator = cluster.validators().await?[0].clone();
+    let url = cluster.rpc(&validator)?.url().to_owned();
+    let list = ["authority", "changes", "--json", "--rpc", &url];
+    let change = wait::until("a change that waits", AGAIN, async || {
+        let changes: Vec<PendingRecordReport> =
+            serde_json::from_str(&axolotl(cluster, &list).await?)?;
+        let change = changes
+            .into_iter()
+            .find(|change| change.reason_not_voting_yet.is_some());
+        change.context("none")
+    })
+    .await?;
+    Ok((url, change))
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chain_with_offline_keys_heals_without_approval_but_waits_for_approval_to_add_a_validator()
 -> anyhow::Result<()> {
@@ -112,19 +132,7 @@ async fn a_chain_with_offline_keys_heals_without_approval_but_waits_for_approval
     cluster
         .post::<AcceptedChangeResponse>("/scale", &grow)
         .await?;
-    let here = cluster.validators().await?[0].clone();
-    let node = cluster.rpc(&here)?.url().to_owned();
-    let changes = ["authority", "changes", "--json", "--rpc", &node];
-    let this = &cluster;
-    let change = wait::until("a change that waits", AGAIN, async || {
-        let changes: Vec<PendingRecordReport> =
-            serde_json::from_str(&axolotl(this, &changes).await?)?;
-        let change = changes
-            .into_iter()
-            .find(|change| change.reason_not_voting_yet.is_some());
-        change.context("none")
-    })
-    .await?;
+    let (node, change) = wait_for_delayed_change(&cluster).await?;
     ensure!(
         change.nodes_gaining_seat.len() == 1 && change.nodes_losing_seat.is_empty(),
         "{change:?}"
@@ -165,6 +173,32 @@ async fn without_offline_key_approval_a_validator_is_added_only_after_the_change
     println!("MEASURED a change with a delay of {delay:?}: in force after {took:.1?}");
     ensure!(took >= delay, "in force after {took:?}");
     checks::all_present(&cluster.rpcs()?, &traffic.stop().await?).await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seat_that_waits_for_the_change_delay_is_added_and_removed_again_after_scaling_back()
+-> anyhow::Result<()> {
+    let delay = Duration::from_secs(15);
+    let cluster = start(&["--change-delay", &format!("{}s", delay.as_secs())]).await?;
+    let scale = async |count: usize| {
+        let request = json!({ "target_nodes": count });
+        cluster
+            .post::<AcceptedChangeResponse>("/scale", &request)
+            .await
+    };
+
+    scale(5).await?;
+    wait_for_delayed_change(&cluster).await?;
+    scale(4).await?;
+
+    wait::until("both changes", delay + AGAIN, async || {
+        let status: StatusResponse = cluster.get("/status").await?;
+        ensure!(status.epoch == Epoch(2), "epoch {}", status.epoch);
+        Ok(())
+    })
+    .await?;
+    wait_validators(&cluster, 4, "node5").await?;
     cluster.finish().await
 }
 
