@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use axolotl_client::{
-    http::{RpcEndpoint, rpc_client},
-    json_rpc::JsonRpcClient,
+    http::rpc_client,
+    json_rpc::{JsonRpcClient, JsonRpcEndpoint},
     options::{
         CALL_TIMEOUT, EndpointArgs, RegistryArgs, RpcArgs, WHICH_CHAIN, check_url, read_token,
     },
@@ -233,6 +233,24 @@ pub fn registry(args: &RegistryArgs, sources: &SettingSources) -> anyhow::Result
 
 /// Returns a client of the chain's JSON-RPC.
 pub(crate) fn rpc(args: &RpcArgs, sources: &SettingSources) -> anyhow::Result<JsonRpcClient> {
+    rpc_at(&find_for_rpc(args, sources)?, &args.endpoint, sources)
+}
+
+/// Returns the chain's JSON-RPC endpoint and the CAs to trust there, for a command that has a
+/// client of its own.
+///
+/// # Errors
+/// When the chain is ambiguous or stopped, or the URL or the token's file is invalid.
+pub fn rpc_endpoint(
+    args: &RpcArgs,
+    sources: &SettingSources,
+) -> anyhow::Result<(JsonRpcEndpoint, TlsTrust)> {
+    let target = find_for_rpc(args, sources)?;
+    let endpoint = endpoint_at(&target, &args.endpoint, sources)?;
+    Ok((endpoint, rpc_trust(&target, sources)))
+}
+
+fn find_for_rpc(args: &RpcArgs, sources: &SettingSources) -> anyhow::Result<LocatedChain> {
     check_url("--rpc", &args.endpoint.rpc_url)?;
 
     let search = ChainSearch {
@@ -240,19 +258,7 @@ pub(crate) fn rpc(args: &RpcArgs, sources: &SettingSources) -> anyhow::Result<Js
         local_args: &args.local_chain,
         purpose: ChainSearchPurpose::Rpc,
     };
-    let target = search.run()?;
-    rpc_at(&target, &args.endpoint, sources)
-}
-
-/// Returns the JSON-RPC endpoint of the chain, for a command that has a client of its own.
-///
-/// # Errors
-/// When the chain is ambiguous or stopped, or the URL or the token's file is invalid.
-pub fn rpc_endpoint(args: &EndpointArgs, sources: &SettingSources) -> anyhow::Result<RpcEndpoint> {
-    check_url("--rpc", &args.rpc_url)?;
-
-    let target = ChainArgs::of_settings(sources).find(sources, ChainSearchPurpose::Rpc)?;
-    endpoint_at(&target, args, sources)
+    search.run()
 }
 
 /// Returns a JSON-RPC client of a chain that was already found.
@@ -261,7 +267,8 @@ pub(crate) fn rpc_at(
     args: &EndpointArgs,
     sources: &SettingSources,
 ) -> anyhow::Result<JsonRpcClient> {
-    let RpcEndpoint { url, token, trust } = endpoint_at(target, args, sources)?;
+    let JsonRpcEndpoint { url, token } = endpoint_at(target, args, sources)?;
+    let trust = rpc_trust(target, sources);
     rpc_client(&url, trust, token.as_ref(), CALL_TIMEOUT)
 }
 
@@ -269,7 +276,7 @@ fn endpoint_at(
     target: &LocatedChain,
     args: &EndpointArgs,
     sources: &SettingSources,
-) -> anyhow::Result<RpcEndpoint> {
+) -> anyhow::Result<JsonRpcEndpoint> {
     let (url, chain_token_file) = match target {
         LocatedChain::Url { url } => (url.clone(), None),
         LocatedChain::Local(chain) => chain.endpoint()?,
@@ -284,9 +291,7 @@ fn endpoint_at(
         Some(file) if !is_token_overridden => read_client_token(&file).ok(),
         _ => args.token.read()?,
     };
-
-    let trust = rpc_trust(target, sources);
-    Ok(RpcEndpoint { url, token, trust })
+    Ok(JsonRpcEndpoint { url, token })
 }
 
 /// Returns the CAs to trust for JSON-RPC: the system's, plus `CA_FILE` or else a local chain's CA.

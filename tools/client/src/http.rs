@@ -15,16 +15,6 @@ use reqwest::{
 
 use crate::{json_rpc::JsonRpcClient, options::not_an_address};
 
-/// Where a chain serves JSON-RPC, and what a client needs to call it.
-pub struct RpcEndpoint {
-    /// URL of a gateway or node.
-    pub url: String,
-    /// The token that it requires, if any.
-    pub token: Option<BearerToken>,
-    /// The CAs that may have signed its certificate.
-    pub trust: TlsTrust,
-}
-
 /// Returns an HTTP client that trusts the system's CAs and ignores the environment's proxy.
 pub fn http_client(timeout: Duration) -> reqwest::Result<Client> {
     client_with_token(TlsTrust::System, None, timeout)

@@ -188,20 +188,17 @@ pub fn advise(error: RpcError) -> anyhow::Error {
         RpcError::Unexpected { .. } => anyhow::anyhow!(
             "{error}\nIs it the JSON-RPC port (8545) of an Axolotl node? Check --rpc."
         ),
-        RpcError::Refused {
-            reason: Some(reason),
-            ..
-        } if is_token_refusal(reason) => anyhow::anyhow!(
+        RpcError::Refused { .. } if is_token_refusal(&error) => anyhow::anyhow!(
             "{error}\nName the file with its token: --rpc-token-file or RPC_TOKEN_FILE."
         ),
         RpcError::Refused { .. } => error.into(),
     }
 }
 
-/// Returns whether `reason` is the code for a missing or wrong token.
-fn is_token_refusal(reason: &str) -> bool {
-    let refusals = [Unauthorized::Missing, Unauthorized::Wrong];
-    refusals.iter().any(|refusal| refusal.code() == reason)
+/// Returns whether a call was refused for a missing or wrong token.
+pub fn is_token_refusal(error: &RpcError) -> bool {
+    let codes = [Unauthorized::Missing.code(), Unauthorized::Wrong.code()];
+    matches!(error, RpcError::Refused { reason: Some(reason), .. } if codes.contains(&&**reason))
 }
 
 /// Which registry is asked.

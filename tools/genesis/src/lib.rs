@@ -19,8 +19,8 @@ use std::{
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    http::RpcEndpoint,
-    options::{EndpointArgs, OutputArgs, parse_duration},
+    json_rpc::JsonRpcEndpoint,
+    options::{OutputArgs, RpcArgs, parse_duration},
     output::{self, UsageError},
     table,
     wallet::store::create_exclusive,
@@ -40,7 +40,7 @@ use axolotl_common::{
     params::MaxBaseFeeMultiple,
 };
 use axolotl_ledger::{ChainSpec, TemplateFile, amount::ether, findings_in};
-use axolotl_service::user_file;
+use axolotl_service::{http_client::TlsTrust, user_file};
 use axolotl_storage::{
     data_dir::MAX_GENESIS_BYTES,
     genesis_file::{
@@ -57,8 +57,9 @@ pub use self::{
     template::TemplateArgs, verify::VerifyArgs,
 };
 
-/// Returns the endpoint of the chain that the user means, which may be one on this machine.
-pub type FindChain<'a> = &'a dyn Fn(&EndpointArgs) -> anyhow::Result<RpcEndpoint>;
+/// Returns the endpoint of the chain that the user means, which may be one on this machine, and the
+/// CAs to trust there.
+pub type FindChain<'a> = &'a dyn Fn(&RpcArgs) -> anyhow::Result<(JsonRpcEndpoint, TlsTrust)>;
 
 /// Arguments of `axolotl genesis`.
 #[derive(Args, Clone, Debug)]

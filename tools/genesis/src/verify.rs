@@ -17,8 +17,7 @@ use std::{
 use alloy_primitives::{B256, U64};
 use anyhow::{Context, ensure};
 use axolotl_client::{
-    http::RpcEndpoint,
-    options::{EndpointArgs, OutputArgs},
+    options::{OutputArgs, RpcArgs},
     output::{self, UsageError},
     table,
 };
@@ -85,7 +84,7 @@ pub struct VerifyArgs {
     #[command(flatten)]
     connection: ConnectionArgs,
     #[command(flatten)]
-    endpoint: EndpointArgs,
+    new_chain: RpcArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -117,10 +116,8 @@ struct VerificationReport {
 
 /// Prints the report, and fails if there is a difference.
 pub(super) fn run(args: &VerifyArgs, find_chain: FindChain<'_>) -> anyhow::Result<ExitCode> {
-    let new_chain = find_chain(&args.endpoint)?;
-
     let progress = output::long_bar(0).with_finish(ProgressFinish::AndClear);
-    let report = verify(args, new_chain, &progress);
+    let report = verify(args, find_chain, &progress);
     progress.finish_and_clear();
     let report = report?;
 
@@ -139,7 +136,7 @@ pub(super) fn run(args: &VerifyArgs, find_chain: FindChain<'_>) -> anyhow::Resul
 
 fn verify(
     args: &VerifyArgs,
-    new_chain: RpcEndpoint,
+    find_chain: FindChain<'_>,
     progress: &ProgressBar,
 ) -> anyhow::Result<VerificationReport> {
     ensure!(
@@ -148,7 +145,10 @@ fn verify(
     );
     let samples = args.samples_per_kind as usize;
 
-    let new = args.connection.connect_to_new_chain(new_chain, progress)?;
+    let (endpoint, trust) = find_chain(&args.new_chain)?;
+    let new = args
+        .connection
+        .connect_to_new_chain(endpoint, trust, progress)?;
 
     let old_token = args.old_node_token_file.as_deref();
     let connect_old = |url: &String| {

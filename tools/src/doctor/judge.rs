@@ -285,6 +285,12 @@ fn judge_ports(ports: &PortFacts, is_follower: bool) -> DoctorFinding {
         }
     }
 
+    if let (port, PortListenerKind::NodeWithOtherToken) = &ports.rpc {
+        let found = format!("the node at port {port} (JSON-RPC) requires its token");
+        let advice = "Name the file with that token: --rpc-token-file or RPC_TOKEN_FILE";
+        return fail("ports", found, advice);
+    }
+
     if let (port, PortListenerKind::Gateway { is_ready }) = &ports.rpc {
         return if *is_ready {
             ok(

@@ -11,7 +11,7 @@ use std::{
 use axolotl_client::{
     http::{client_with_token, get_local},
     json_rpc::{JsonRpcClient, RpcError},
-    options::connect_address,
+    options::{connect_address, is_token_refusal},
     registry,
 };
 use axolotl_common::{
@@ -117,6 +117,8 @@ pub enum PortListenerKind {
         /// Whether a node answers behind it.
         is_ready: bool,
     },
+    /// A node that refuses the token, or its absence.
+    NodeWithOtherToken,
     /// Nothing listens.
     Nobody,
     /// Another program.
@@ -411,6 +413,9 @@ async fn query_node(
                 PortListenerKind::Other { detail: why }
             };
             return (listener, None);
+        }
+        Err(error) if is_token_refusal(&error) => {
+            return (PortListenerKind::NodeWithOtherToken, None);
         }
         Err(error) => {
             let detail = error.to_string();

@@ -314,7 +314,8 @@ async fn an_allow_list_entry_that_matches_no_rpc_method_causes_a_warning() -> an
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn genesis_verify_sends_the_gateways_token_and_not_that_of_the_nodes() -> anyhow::Result<()> {
+async fn genesis_verify_sends_the_gateways_token_and_doctor_asks_for_that_of_a_node()
+-> anyhow::Result<()> {
     let mut machine = Machine::prepare()?;
     machine.variables = vec![("AXOLOTL_CONFIG".to_owned(), "chain.toml".to_owned())];
     let settings = "rpc_token_file = 'nodes.token'\ngateway_token_file = 'gateway.token'\n";
@@ -329,8 +330,21 @@ async fn genesis_verify_sends_the_gateways_token_and_not_that_of_the_nodes() -> 
 
     // Only the chain's answer shows that it continues no other.
     machine
-        .refuses("genesis verify --history copy", "begins at block 0")
+        .refuses(
+            "genesis verify --history copy --home chain",
+            "begins at block 0",
+        )
         .await?;
+
+    let ports = machine.cluster.ports();
+    let doctor = format!(
+        "doctor --without-registry --rpc-token-file gateway.token --rpc-port {} --http-port {} --port {}",
+        ports.rpc, ports.http, ports.p2p
+    );
+    let words = Vec::from_iter(doctor.split(' '));
+    let report = String::from_utf8(machine.command(&words)?.output().await?.stdout)?;
+    ensure!(report.contains("requires its token"), "{report}");
+
     machine.type_in("down").await?;
     machine.cluster.finish().await
 }

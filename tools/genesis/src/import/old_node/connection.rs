@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use axolotl_client::{
-    http::RpcEndpoint,
+    json_rpc::JsonRpcEndpoint,
     options::{RpcTokenArgs, read_ca_file},
     output::UsageError,
 };
@@ -35,11 +35,12 @@ impl ConnectionArgs {
     /// Connects to the new chain. As in a gateway, the proxy is only for the old node.
     pub(crate) fn connect_to_new_chain(
         &self,
-        RpcEndpoint { url, token, trust }: RpcEndpoint,
+        JsonRpcEndpoint { url, token }: JsonRpcEndpoint,
+        chain_trust: TlsTrust,
         progress: &ProgressBar,
     ) -> anyhow::Result<OldNode> {
         let direct = ProxySettings::new(None, None);
-        let trust = self.trust_by_flag(&url)?.unwrap_or(trust);
+        let trust = self.trust_by_flag(&url)?.unwrap_or(chain_trust);
         OldNode::connect("--rpc", &url, token.as_ref(), &direct, trust, progress)
     }
 

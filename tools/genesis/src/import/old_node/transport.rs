@@ -95,7 +95,9 @@ pub(in crate::import) enum CallError {
 fn remedy(status: StatusCode) -> &'static str {
     match status.as_u16() {
         300..=399 => "pass the URL that it redirects to, which may differ only by a final slash",
-        401 => "pass its token with --rpc-token-file, or NAME:PASSWORD@ in the URL",
+        401 => {
+            "pass its token with --rpc-token-file (for the old node in `genesis verify`, --from-rpc-token-file), or NAME:PASSWORD@ in the URL"
+        }
         403 => {
             "allow this host name with --http.vhosts (geth, GoQuorum) or --host-allowlist (Besu), or check the rules of its proxy"
         }
