@@ -162,8 +162,10 @@ async fn node_requests_without_a_valid_token_signature_or_timestamp_are_refused(
     // A known key needs no token.
     assert_eq!(api.send(join()).await.unwrap().status, 200);
 
-    api.beat(&key(2), &beat(1, 1, 1)).await.problem(401);
-    api.beat(&key(9), &beat(1, 1, 1)).await.problem(401);
+    for other_key in [key(2), key(9)] {
+        let refused = api.beat(&other_key, &beat(1, 1, 1)).await.problem(401);
+        assert_eq!(refused.type_uri, problem::UNKNOWN_NODE);
+    }
     let unknown = api.beat(&key(9), &beat(9, 1, 1)).await.problem(404);
     assert_eq!(unknown.type_uri, problem::UNKNOWN_NODE);
 

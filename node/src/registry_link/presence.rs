@@ -360,8 +360,13 @@ where
     async fn register(&mut self, backoff: &mut Backoff) -> Result<Duration, RegistryCallError> {
         let mut logged = LastLoggedFailure::default();
         let mut refused_since = None;
+        let mut label_taken_since = None;
+        let mut has_given_up_label = false;
         loop {
-            let request = (self.make_register_request)();
+            let mut request = (self.make_register_request)();
+            if has_given_up_label {
+                request.requested_node_id = None;
+            }
             let answer = self.client.register(&request).await;
             if let (Err(error), Some(epoch)) = (&answer, request.next_block_epoch) {
                 self.ask_frontier(error, epoch).await;
@@ -399,6 +404,18 @@ where
                         );
                     }
                     tracing::warn!(%error, "the registry rejected this node: {error}");
+                    sleep(backoff.next_delay()).await;
+                }
+                Err(error) if error.is_label_taken() && !has_given_up_label => {
+                    // A restored or appointed registry may have given this node's label to another
+                    // node for good. But if this process was never admitted, the holder may be its
+                    // predecessor on the same machine, which soon counts as failed.
+                    let since = *label_taken_since.get_or_insert_with(Instant::now);
+                    has_given_up_label =
+                        *self.is_admitted.borrow() || since.elapsed() >= LABEL_TAKEN_TIMEOUT;
+                    if logged.is_new(&error) {
+                        tracing::warn!(%error, "another node has this node's label; if that lasts, the registry assigns a new one");
+                    }
                     sleep(backoff.next_delay()).await;
                 }
                 Err(error) if error.retryable() => {

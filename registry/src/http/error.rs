@@ -344,7 +344,8 @@ impl From<CallRefusal> for ApiError {
             CallRefusal::JoinToken => (StatusCode::UNAUTHORIZED, problem::JOIN_TOKEN),
             CallRefusal::Barred => (StatusCode::FORBIDDEN, UNTYPED),
             CallRefusal::UnknownKey => (StatusCode::NOT_FOUND, problem::UNKNOWN_NODE),
-            CallRefusal::NotYours { .. } => (StatusCode::UNAUTHORIZED, UNTYPED),
+            // The caller may have its label from another store. This type makes it register again.
+            CallRefusal::NotYours { .. } => (StatusCode::UNAUTHORIZED, problem::UNKNOWN_NODE),
             CallRefusal::Replay { .. } => (StatusCode::CONFLICT, problem::REPLAY),
             CallRefusal::Incarnation { .. }
             | CallRefusal::OtherStart { .. }

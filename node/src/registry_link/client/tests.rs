@@ -628,21 +628,58 @@ async fn a_node_refused_by_a_registry_of_an_earlier_release_still_starts() {
     assert!(cleared.frontier_proofs.is_empty() && !cleared.is_held_from_voting);
 }
 
+fn welcome_as(label: &str) -> Response {
+    let answer = serde_json::json!({
+        "node_id": label, "role": Role::Validator, "message": "welcome",
+        "authority_key": authority().public(), "heartbeat_interval_ms": 100,
+    });
+    Json(answer).into_response()
+}
+
+fn heartbeat_in_epoch_3(seq: u64) -> Heartbeat {
+    let beat = serde_json::json!({
+        "node_id": "node1", "incarnation": 1, "seq": seq, "height": 1, "epoch": 3,
+        "tx_pool_size": 0, "peers": 0, "voting": true,
+    });
+    serde_json::from_value(beat).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_node_whose_label_another_store_gave_away_gets_a_new_one() {
+    let register = async |Json(request): Json<RegisterRequest>| match request.requested_node_id {
+        Some(_) => problem_of(StatusCode::CONFLICT, problem::LABEL_TAKEN),
+        None => welcome_as("node8"),
+    };
+    let routes = Router::new().route("/register", post(register));
+    let old_label = NodeId::numbered(7);
+    let (node_label, mut labels) = watch::channel(old_label.clone());
+    let (updates, _heard) = mpsc::channel(16);
+
+    let presence = RegistryPresence {
+        client: refusing(503, routes).await,
+        authority: None,
+        make_register_request: move || RegisterRequest {
+            requested_node_id: Some(old_label.clone()),
+            ..request()
+        },
+        make_heartbeat: heartbeat_in_epoch_3,
+        presence_update_sender: updates,
+        heartbeat_interval: None,
+        node_label,
+        heartbeat_trigger: Arc::default(),
+        is_admitted: watch::Sender::new(true),
+    };
+    let task = tokio::spawn(presence.run(CancellationToken::new()));
+
+    let changed = tokio::time::timeout(DEADLINE, labels.changed()).await;
+    changed.unwrap().unwrap();
+    assert_eq!(*labels.borrow(), NodeId::numbered(8));
+    task.abort();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_node_refused_by_the_registry_still_gets_proofs_of_chain_progress() {
-    let welcome = async || {
-        Json(serde_json::json!({
-            "node_id": "node1", "role": Role::Validator, "message": "welcome",
-            "authority_key": authority().public(), "heartbeat_interval_ms": 100,
-        }))
-    };
-    let heartbeat = |seq: u64| -> Heartbeat {
-        let beat = serde_json::json!({
-            "node_id": "node1", "incarnation": 1, "seq": seq, "height": 1, "epoch": 3,
-            "tx_pool_size": 0, "peers": 0, "voting": true,
-        });
-        serde_json::from_value(beat).unwrap()
-    };
+    let welcome = async || welcome_as("node1");
     let refuses_all = Router::new();
     let refuses_heartbeats = Router::new().route("/register", post(welcome));
 
@@ -653,7 +690,7 @@ async fn a_running_node_refused_by_the_registry_still_gets_proofs_of_chain_progr
                 client: refusing(status, routes.clone()).await,
                 authority: None,
                 make_register_request: request_in_epoch_3,
-                make_heartbeat: heartbeat,
+                make_heartbeat: heartbeat_in_epoch_3,
                 presence_update_sender: updates,
                 heartbeat_interval: None,
                 node_label: watch::Sender::new(NodeId::numbered(1)),
