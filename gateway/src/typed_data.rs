@@ -20,7 +20,7 @@ use crate::{call::ClientCall, reply::Refused};
 /// The maximum number of members and array dimensions in the expanded primary type, and so its
 /// greatest depth. Permits and orders have some dozens.
 const MAX_MEMBERS: usize = 256;
-/// Longest name of a member or of a type, bytes. Each struct in the message hashes them again.
+/// Longest name of a member or of a type, bytes. Each struct in the message gets a copy of them.
 const MAX_NAME_BYTES: usize = 128;
 /// The memory limit for the decoded data, apart from strings: about a thousand structs.
 const MAX_DECODED_BYTES: usize = 1 << 20;

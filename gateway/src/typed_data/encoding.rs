@@ -44,7 +44,7 @@ impl StructTypes {
     /// The caller must have bounded the expansion of that type, over which this function recurses.
     pub(super) fn hash_struct(&self, struct_name: &str, message: &Value) -> Result<B256> {
         let value = self.expand_struct(struct_name)?.coerce_json(message)?;
-        Ok(self.encode_value(&value))
+        Ok(self.encode_value(&value, &mut BTreeMap::new()))
     }
 
     fn expand_struct(&self, name: &str) -> Result<DynSolType> {
@@ -77,21 +77,31 @@ impl StructTypes {
     }
 
     /// Returns the 32 bytes that stand for a value in the struct or array that holds it.
-    fn encode_value(&self, value: &DynSolValue) -> B256 {
+    ///
+    /// `type_hashes` remembers the hash of each struct type. Without it, an array of small structs
+    /// would hash a long declaration once for each element.
+    fn encode_value<'v>(
+        &self,
+        value: &'v DynSolValue,
+        type_hashes: &mut BTreeMap<&'v str, B256>,
+    ) -> B256 {
         let mut hasher = Keccak256::new();
         let parts = match value {
             DynSolValue::Bytes(bytes) => return keccak256(bytes),
             DynSolValue::String(text) => return keccak256(text),
             DynSolValue::Array(elements) | DynSolValue::FixedArray(elements) => elements,
             DynSolValue::CustomStruct { name, tuple, .. } => {
-                hasher.update(keccak256(self.encode_type(name)));
+                let type_hash = type_hashes
+                    .entry(name)
+                    .or_insert_with(|| keccak256(self.encode_type(name)));
+                hasher.update(type_hash);
                 tuple
             }
             atomic => return atomic.as_word().expect("`expand` refuses tuples"),
         };
 
         for part in parts {
-            hasher.update(self.encode_value(part));
+            hasher.update(self.encode_value(part, type_hashes));
         }
         hasher.finalize()
     }
