@@ -89,9 +89,11 @@ fn summary(status: &NodeSelfStatus) -> String {
         _ if status.is_validator => "a validator",
         _ => "a non-validator",
     };
+    // A follower's default label would only repeat its kind.
     let label = status
         .node_id
         .as_ref()
+        .filter(|label| kind.strip_prefix("a ") != Some(label.as_str()))
         .map_or(String::new(), |label| format!("{label}, "));
     let owner = view
         .and_then(|view| view.node_owner.as_ref())

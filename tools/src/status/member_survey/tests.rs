@@ -103,3 +103,16 @@ fn the_chain_is_shown_as_the_newest_node_sees_it() {
     let seat = Vec::from_iter(text.lines().last().unwrap().split_whitespace());
     assert_eq!(seat, ["node1", "org1", "no", "yes"]);
 }
+
+#[test]
+fn a_followers_label_is_shown_unless_it_is_the_default() {
+    let view = json!({ "follower": true, "timestamp": 100, "quorum": 1, "validators": [] });
+    for (label, line) in [
+        ("follower", "8080: a follower, at block 12"),
+        ("shop", "8080: shop, a follower, at block 12"),
+    ] {
+        let follower = json!({ "node_id": label, "is_validator": false, "view": view });
+        let text = render(&survey([node(1, &follower)]), UNIX_EPOCH, false);
+        assert!(text.contains(line), "no {line:?} in:\n{text}");
+    }
+}
