@@ -644,8 +644,8 @@ fn heartbeat_in_epoch_3(seq: u64) -> Heartbeat {
     serde_json::from_value(beat).unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_running_node_whose_label_another_store_gave_away_gets_a_new_one() {
+/// Runs a node whose label the registry refuses, until the node has a new label.
+async fn wait_for_a_new_label(is_admitted: bool, deadline: Duration) {
     let register = async |Json(request): Json<RegisterRequest>| match request.requested_node_id {
         Some(_) => problem_of(StatusCode::CONFLICT, problem::LABEL_TAKEN),
         None => welcome_as("node8"),
@@ -667,14 +667,32 @@ async fn a_running_node_whose_label_another_store_gave_away_gets_a_new_one() {
         heartbeat_interval: None,
         node_label,
         heartbeat_trigger: Arc::default(),
-        is_admitted: watch::Sender::new(true),
+        is_admitted: watch::Sender::new(is_admitted),
     };
     let task = tokio::spawn(presence.run(CancellationToken::new()));
 
-    let changed = tokio::time::timeout(DEADLINE, labels.changed()).await;
+    let changed = tokio::time::timeout(deadline, labels.changed()).await;
     changed.unwrap().unwrap();
     assert_eq!(*labels.borrow(), NodeId::numbered(8));
     task.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_node_whose_label_another_store_gave_away_gets_a_new_one() {
+    wait_for_a_new_label(true, DEADLINE).await;
+}
+
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_starting_node_gives_up_a_taken_label_only_after_30_seconds() {
+        let patience = Duration::from_secs(30);
+        let started_at = std::time::Instant::now();
+
+        wait_for_a_new_label(false, patience + DEADLINE).await;
+        assert!(started_at.elapsed() >= patience);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
