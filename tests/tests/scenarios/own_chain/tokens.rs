@@ -313,9 +313,8 @@ async fn an_allow_list_entry_that_matches_no_rpc_method_causes_a_warning() -> an
     machine.type_in("down --wipe").await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn genesis_verify_sends_the_gateways_token_and_doctor_asks_for_that_of_a_node()
--> anyhow::Result<()> {
+/// Starts a chain whose node and gateway require different tokens.
+async fn chain_with_two_tokens() -> anyhow::Result<Machine> {
     let mut machine = Machine::prepare()?;
     machine.variables = vec![("AXOLOTL_CONFIG".to_owned(), "chain.toml".to_owned())];
     let settings = "rpc_token_file = 'nodes.token'\ngateway_token_file = 'gateway.token'\n";
@@ -327,6 +326,12 @@ async fn genesis_verify_sends_the_gateways_token_and_doctor_asks_for_that_of_a_n
         fs::write(machine.cluster.home().join(file), text)?;
     }
     machine.type_in("up --detach --nodes 1").await?;
+    Ok(machine)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn genesis_verify_sends_the_gateways_token() -> anyhow::Result<()> {
+    let machine = chain_with_two_tokens().await?;
 
     // Only the chain's answer shows that it continues no other.
     machine
@@ -335,6 +340,14 @@ async fn genesis_verify_sends_the_gateways_token_and_doctor_asks_for_that_of_a_n
             "begins at block 0",
         )
         .await?;
+
+    machine.type_in("down").await?;
+    machine.cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_asks_for_the_token_of_a_node_that_refuses_the_gateways() -> anyhow::Result<()> {
+    let machine = chain_with_two_tokens().await?;
 
     let ports = machine.cluster.ports();
     let doctor = format!(
