@@ -17,6 +17,7 @@
 //! | `signer` | `AUTHORITY_COMMAND`; a restore with only the backup's password |
 //! | `reboot`, `upgrade` | `reboot.yml` and `upgrade.yml`, without a quorum recovery or an alert |
 //! | `settings` | a changed setting and renewed certificates, likewise; a lost SSH connection |
+//! | `keep-key` | `rotate.yml` with `keep_authority_key` replaces every secret but that key |
 //! | `revoke` | tokens are added and revoked while a machine is unreachable |
 //! | `snippets` | the manual's load balancer, firewall, and alert for a silent site |
 //! | `impostors` | a gateway's certificate passes neither for the registry's nor for etcd's |
@@ -24,7 +25,6 @@
 //! | `rebuild` | each machine in turn destroyed, and rebuilt by `site.yml` |
 //! | `replace` | a fourth machine; `remove.yml` for a live machine and a dead one |
 //! | `rotate` | after `remove.yml` and both runs of `rotate.yml`, a copy of the removed disk opens nothing |
-//! | `keep-key` | `rotate.yml` with `keep_authority_key` replaces every secret but that key |
 //! | `two-lost` | `site.yml` refuses; `restore.yml` keeps the blocks that only the survivor has |
 //! | `all-lost` | `site.yml` refuses; `restore.yml` brings back what the archive held |
 //! | `consortium` | docs/consortium.md with four inventories, on machines of its own: `tests/machines/consortium.py` |

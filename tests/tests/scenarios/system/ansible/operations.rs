@@ -18,6 +18,7 @@ pub(super) const STAGES: [&str; 13] = [
     "reboot",
     "upgrade",
     "settings",
+    "keep-key",
     "revoke",
     "snippets",
     "impostors",
@@ -25,7 +26,6 @@ pub(super) const STAGES: [&str; 13] = [
     "rebuild",
     "replace",
     "rotate",
-    "keep-key",
     "two-lost",
     "all-lost",
 ];
