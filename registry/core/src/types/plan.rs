@@ -197,7 +197,7 @@ impl fmt::Display for SeatChange {
                 write!(f, "{node} leaves: {have} validators, {wanted} desired")
             }
             Self::Owners { change } => change.fmt(f),
-            Self::Reissued { voided_epoch: voided } => write!(f, "proposal {voided} is issued again, and needs new approvals"),
+            Self::Reissued { voided_epoch: voided } => write!(f, "proposal {voided} is issued again, because another record took its place"),
             Self::Anchor => f.write_str("the appointment of this registry is recorded"),
             Self::Revocations => f.write_str("the owners' revocations are recorded"),
             Self::Renumbered => f.write_str(
