@@ -3,6 +3,7 @@
 use anyhow::{Context, ensure};
 use axolotl_common::registry_api::{GovernanceProposalState, PastEpochChange};
 use serde_json::json;
+use tokio::sync::Notify;
 
 use super::{
     consortium::TIMEOUT,
@@ -23,9 +24,14 @@ async fn five_approvals_remove_one_of_seven_owners_while_validators_keep_being_r
         .await?;
 
     // Each approver drains its validator, and approves at the successor while the next one drains.
+    let opponent_swapped = Notify::new();
     let vote = async {
         owners.drain(APPROVERS[0]).await?;
         for owner in APPROVERS {
+            // The planner replaces leaving validators in the order of their numbers. If the
+            // approvers drained without a pause, the opponent would never get a record.
+            opponent_swapped.notified().await;
+
             let machine = validator_of(&owners.status().await?, owner)?;
             tokio::try_join!(owners.approve(machine, &proposal), owners.drain(owner + 1))?;
         }
@@ -38,6 +44,7 @@ async fn five_approvals_remove_one_of_seven_owners_while_validators_keep_being_r
                 owners.drain(OPPONENT).await
             };
             let Err(error) = resisted.await else {
+                opponent_swapped.notify_one();
                 continue;
             };
 
@@ -66,7 +73,7 @@ async fn five_approvals_remove_one_of_seven_owners_while_validators_keep_being_r
         .context("no record has the motion")?;
     ensure!(history[position].approved_by == ["org1", "org2", "org3", "org4", "org5"]);
     ensure!(
-        position > APPROVERS.len() + 1,
+        position >= 2 * APPROVERS.len(),
         "only {position} records came before it"
     );
 
