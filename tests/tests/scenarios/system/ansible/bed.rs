@@ -83,11 +83,27 @@ impl Bed {
 
     /// Runs a script as root on a machine, and returns what it prints.
     pub(super) async fn run(&self, machine: u8, script: &str) -> anyhow::Result<String> {
+        docker::run(&mut self.root_shell(machine, script)).await
+    }
+
+    /// Waits until a file exists on a machine. Unlike [`Self::run`], this may take over a minute.
+    pub(super) async fn wait_for_file(
+        &self,
+        machine: u8,
+        path: &str,
+        timeout: Duration,
+    ) -> anyhow::Result<()> {
+        let script = format!("until test -e {path}; do sleep 0.1; done");
+        let what = format!("waiting for {path} on m{machine}");
+        python::run(&what, &mut self.root_shell(machine, &script), timeout).await
+    }
+
+    fn root_shell(&self, machine: u8, script: &str) -> Command {
         let mut command = self.command("run");
         command
             .arg(machine.to_string())
             .args(["sh", "-euc", script]);
-        docker::run(&mut command).await
+        command
     }
 
     pub(super) async fn boot(&self, machines: &[u8]) -> anyhow::Result<()> {

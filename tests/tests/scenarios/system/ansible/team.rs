@@ -1,6 +1,6 @@
 //! Two operators, each with a copy of the site directory, which they share as the manual says.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, ensure};
 
@@ -15,6 +15,8 @@ use super::{
 const FIRST: &str = ".";
 const SECOND: &str = "colleague";
 const OUT_OF_DATE: &str = "is out of date, and nothing was changed";
+/// How long `rotate.yml` may take to reach the appointment.
+const APPOINTMENT_TIMEOUT: Duration = Duration::from_secs(600);
 /// Freezes the machine's nodes once the appointment has stopped its replica, so that they never meet the new key.
 const FREEZE: &str = r"mkdir -p /run/systemd/system/axolotl-registry.service.d
 cat >/run/freeze <<END
@@ -114,11 +116,8 @@ async fn disturb(site: &Site<'_>, machine: u8) -> anyhow::Result<()> {
         site.playbooks.display()
     );
     bed.operator(&overlapping).await?;
-    bed.run(
-        machine,
-        "timeout 600 sh -c 'until test -e /run/frozen; do sleep 0.1; done'",
-    )
-    .await?;
+    bed.wait_for_file(machine, "/run/frozen", APPOINTMENT_TIMEOUT)
+        .await?;
     bed.power(machine, false).await
 }
 
