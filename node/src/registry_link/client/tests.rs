@@ -687,11 +687,11 @@ mod system {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_starting_node_gives_up_a_taken_label_only_after_30_seconds() {
-        let patience = Duration::from_secs(30);
+        let label_taken_timeout = Duration::from_secs(30);
         let started_at = std::time::Instant::now();
 
-        wait_for_a_new_label(false, patience + DEADLINE).await;
-        assert!(started_at.elapsed() >= patience);
+        wait_for_a_new_label(false, label_taken_timeout + DEADLINE).await;
+        assert!(started_at.elapsed() >= label_taken_timeout);
     }
 }
 
