@@ -83,7 +83,7 @@ The registry deletes removed nodes' data after the retention period. To do so no
     Config(ConfigCommand),
     /// Build the Docker images axolotl-node, axolotl-registry and axolotl-chain from this binary.
     #[command(after_help = "Example:
-  axolotl build-images --tag 0.7.0")]
+  axolotl build-images --tag 0.8.0")]
     #[command(display_order = RUN)]
     BuildImages(BuildImagesArgs),
     /// Run or administer the registry of a network.
@@ -119,7 +119,7 @@ For a chain or node on another machine, this prints the registry's events.")]
     /// Upgrade all nodes, one at a time, while the chain keeps running.
     #[command(after_help = "Examples:
   axolotl upgrade /opt/axolotl-0.4/axolotl  # processes: a binary
-  axolotl upgrade axolotl-node:0.7.0        # containers and pods: an image")]
+  axolotl upgrade axolotl-node:0.8.0        # containers and pods: an image")]
     #[command(display_order = OPERATE)]
     Upgrade(Box<UpgradeArgs>),
     /// Show or change the gas limit, sizes, block intervals, fees and permissions of the running chain.

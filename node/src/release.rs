@@ -7,7 +7,7 @@ use axolotl_storage::data_dir::FORMAT_VERSION;
 pub(crate) const VERSIONS: SupportedVersions = SupportedVersions::of_this_program(FORMAT_VERSION);
 
 /// Returns the program's name, version and range of protocol versions, as sent to peers:
-/// `axolotl/0.7.0 protocol/1-1`.
+/// `axolotl/0.8.0 protocol/1-1`.
 pub(crate) fn agent() -> String {
     format!("axolotl/{} protocol/{VERSIONS}", env!("CARGO_PKG_VERSION"))
 }
