@@ -210,7 +210,7 @@ pub struct RegisterRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<Zone>,
     /// Versions of the protocol and of the data formats that the node supports.
-    #[serde(rename = "versions", default)]
+    #[serde(rename = "versions", default = "SupportedVersions::unannounced")]
     pub supported_versions: SupportedVersions,
     /// Epoch of the node's next block. Absent if the node has no chain yet, or runs an earlier
     /// release.
@@ -641,7 +641,7 @@ pub struct NodeStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<Zone>,
     /// Versions of the protocol and of the data formats that the node supports.
-    #[serde(rename = "versions", default)]
+    #[serde(rename = "versions", default = "SupportedVersions::unannounced")]
     pub supported_versions: SupportedVersions,
     /// The owner whose seat the node holds, or who has endorsed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]

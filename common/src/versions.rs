@@ -63,6 +63,20 @@ impl SupportedVersions {
         }
     }
 
+    /// Returns the versions that are assumed for a program that announces none: those of release
+    /// 0.1. They are no `Default`, or tests would take the paths for that release unawares.
+    pub const fn unannounced() -> Self {
+        Self {
+            oldest_protocol: 1,
+            newest_protocol: 1,
+            data_format_version: 1,
+            newest_fork: Fork::PRAGUE,
+            supports_owners: false,
+            supports_owners_charter: false,
+            newest_params_version: 0,
+        }
+    }
+
     /// Returns whether the program supports a chain with these owners, and with their charter and
     /// motions if they have them.
     pub fn supports_ownership(&self, ownership: &Ownership) -> bool {
@@ -83,21 +97,6 @@ impl SupportedVersions {
     }
 }
 
-/// The versions that are assumed for a program that announces none.
-impl Default for SupportedVersions {
-    fn default() -> Self {
-        Self {
-            oldest_protocol: 1,
-            newest_protocol: 1,
-            data_format_version: 1,
-            newest_fork: Fork::PRAGUE,
-            supports_owners: false,
-            supports_owners_charter: false,
-            newest_params_version: 0,
-        }
-    }
-}
-
 /// Formats the range of the protocol: `1-2`.
 impl fmt::Display for SupportedVersions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -114,7 +113,7 @@ mod tests {
         let range = |protocol_from, protocol_to| SupportedVersions {
             oldest_protocol: protocol_from,
             newest_protocol: protocol_to,
-            ..SupportedVersions::default()
+            ..SupportedVersions::of_this_program(1)
         };
         let table = [
             (range(1, 1), range(1, 2), true),

@@ -395,7 +395,7 @@ async fn a_pending_fork_activation_is_signed_again_after_a_validator_change_supe
     for i in 1..=4 {
         let versions = SupportedVersions {
             newest_fork: Fork(3),
-            ..SupportedVersions::default()
+            ..SupportedVersions::of_this_program(1)
         };
         let request = RegisterRequest {
             supported_versions: versions,

@@ -33,7 +33,7 @@ pub struct NodeSelfStatus {
     #[serde(rename = "version", deserialize_with = "crate::text::read")]
     pub software_version: String,
     /// Versions of the protocol and of the data formats that the node supports.
-    #[serde(rename = "versions", default)]
+    #[serde(rename = "versions", default = "SupportedVersions::unannounced")]
     pub supported_versions: SupportedVersions,
     /// Chain id, once the genesis is known.
     pub chain_id: Option<u64>,

@@ -322,7 +322,7 @@ impl NodeHandle for StandIn {
             volume_id: VolumeId([1; 16]),
             data_directory_start_count: 1,
             software_version: "0".into(),
-            supported_versions: SupportedVersions::default(),
+            supported_versions: SupportedVersions::of_this_program(1),
             chain_id: Some(DEV_CHAIN_ID),
             is_marked_for_development: false,
             genesis_hash: Some(self.chain.spec().chain.genesis_hash),

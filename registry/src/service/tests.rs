@@ -73,7 +73,7 @@ fn request(i: u8) -> RegisterRequest {
         rpc_url: format!("http://node{i}:8545"),
         software_version: String::new(),
         zone: None,
-        supported_versions: SupportedVersions::default(),
+        supported_versions: SupportedVersions::of_this_program(1),
     }
 }
 

@@ -296,7 +296,7 @@ pub fn request(i: u8) -> RegisterRequest {
         rpc_url: format!("http://127.0.0.1:{}", 8_544 + u16::from(i)),
         software_version: "test".to_owned(),
         zone: None,
-        supported_versions: SupportedVersions::default(),
+        supported_versions: SupportedVersions::of_this_program(1),
     }
 }
 

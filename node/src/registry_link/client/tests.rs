@@ -266,7 +266,7 @@ fn request() -> RegisterRequest {
         rpc_url: "http://127.0.0.1:2".to_owned(),
         software_version: String::new(),
         zone: None,
-        supported_versions: SupportedVersions::default(),
+        supported_versions: SupportedVersions::of_this_program(1),
     }
 }
 

@@ -126,12 +126,17 @@ pub(crate) fn state_owned_by(
         .membership
         .store_genesis(document, record, &mut output());
     for i in 1..=n + 1 {
-        state
-            .kernel
-            .nodes
-            .apply_record(NodeRecord::of_member(&member(i), i.into()), None);
+        state.kernel.nodes.apply_record(node_record(i), None);
     }
     state
+}
+
+/// Returns the record of a node that has registered with this program's versions.
+pub(crate) fn node_record(i: u8) -> NodeRecord {
+    NodeRecord {
+        supported_versions: SupportedVersions::of_this_program(1),
+        ..NodeRecord::of_member(&member(i), i.into())
+    }
 }
 
 pub(crate) fn beat(state: &mut Cluster, now: Now, i: u8, height: u64) {
@@ -277,7 +282,7 @@ fn a_validator_that_keeps_registering_is_waited_for_until_it_falls_silent() {
     };
     // As a node does while it loads a large genesis.
     for seconds in (0..=120).step_by(5) {
-        let record = NodeRecord::of_member(&member(1), 1);
+        let record = node_record(1);
         state.kernel.nodes.apply_record(record, Some(at(seconds)));
         for i in 2..=4 {
             beat(&mut state, at(seconds), i, 1);
@@ -679,7 +684,7 @@ fn try_register(
         rpc_url: format!("http://node{node}:8545"),
         software_version: String::new(),
         zone: None,
-        supported_versions: SupportedVersions::default(),
+        supported_versions: SupportedVersions::of_this_program(1),
     };
     let caller = RegistrationCaller {
         key: key(node).public(),

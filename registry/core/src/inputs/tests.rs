@@ -146,7 +146,7 @@ impl<'a> Life<'a> {
     }
 
     fn register(&mut self, i: u8) -> Option<RegisterResponse> {
-        self.register_with(i, SupportedVersions::default())
+        self.register_with(i, SupportedVersions::of_this_program(1))
     }
 
     fn register_with(&mut self, i: u8, versions: SupportedVersions) -> Option<RegisterResponse> {
@@ -391,7 +391,7 @@ fn the_store_refuses_a_second_record_for_an_epoch_and_one_from_an_outdated_recov
 fn a_genesis_has_compact_storage_unless_a_validator_would_refuse_it() {
     for (last, is_compact) in [
         (SupportedVersions::of_this_program(1), true),
-        (SupportedVersions::default(), false),
+        (SupportedVersions::unannounced(), false),
     ] {
         let mut disk = Disk {
             stored: StoreContents::default(),

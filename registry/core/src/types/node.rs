@@ -64,7 +64,7 @@ impl NodeRecord {
             rpc_url: String::new(),
             software_version: String::new(),
             zone: None,
-            supported_versions: SupportedVersions::default(),
+            supported_versions: SupportedVersions::unannounced(),
             registered_at_ms: 0,
             superseded_by: None,
             // Assume an instance with the same label. The node's registration corrects this.
@@ -165,7 +165,7 @@ pub struct NodeRecord {
     #[serde(default)]
     pub zone: Option<Zone>,
     /// The protocol versions and data formats that the node's program supports.
-    #[serde(rename = "versions", default)]
+    #[serde(rename = "versions", default = "SupportedVersions::unannounced")]
     pub supported_versions: SupportedVersions,
     /// Time of the registration, in milliseconds since 1970.
     #[serde(rename = "registered_ms")]

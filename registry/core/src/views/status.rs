@@ -286,7 +286,7 @@ fn unregistered_status(
         node_start_count: 0,
         software_version: String::new(),
         zone: None,
-        supported_versions: SupportedVersions::default(),
+        supported_versions: SupportedVersions::unannounced(),
         owner: None,
         is_managed_by_registry: true,
         runtime: instance_info(managed),

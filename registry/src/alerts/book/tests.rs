@@ -44,7 +44,7 @@ fn node(number: u64, state: NodeState) -> (NodeId, NodeStatus) {
         node_start_count: 1,
         software_version: String::new(),
         zone: None,
-        supported_versions: SupportedVersions::default(),
+        supported_versions: SupportedVersions::of_this_program(1),
         is_managed_by_registry: true,
         catch_up_progress: None,
         resource_usage: None,

@@ -235,7 +235,7 @@ impl Site {
             rpc_url: format!("http://127.0.0.1:{}", free_port()?),
             software_version: "test".to_owned(),
             zone: None,
-            supported_versions: SupportedVersions::default(),
+            supported_versions: SupportedVersions::of_this_program(1),
         })?;
 
         let request = self.request(Server::Registry, "POST /register", credential, body)?;

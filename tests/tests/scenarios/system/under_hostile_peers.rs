@@ -105,7 +105,7 @@ async fn admit(cluster: &Cluster, key: &KeyPair, number: u8) -> anyhow::Result<(
         rpc_url: "http://127.0.0.1:9".to_owned(),
         software_version: String::new(),
         zone: None,
-        supported_versions: SupportedVersions::default(),
+        supported_versions: SupportedVersions::of_this_program(1),
     };
     let body = serde_json::to_vec(&request)?;
     let now_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis() as u64;

@@ -5,7 +5,6 @@ use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
 use axolotl_common::{
     Height, KeyPair, NodeId, ProcessId, PublicKey, SupportedVersions, VolumeId,
-    params::PARAMS_VERSION,
     registry_api::{
         ControlAnswer, Heartbeat, Notice, RecoveryAnswer, RegisterRequest, Role, RuntimeInfo,
         VoteReport,
@@ -162,10 +161,8 @@ impl World {
             software_version: String::new(),
             zone: None,
             supported_versions: SupportedVersions {
-                supports_owners: true,
-                supports_owners_charter: self.setup.charter.is_some(),
-                newest_params_version: self.setup.charter.map_or(0, |_| PARAMS_VERSION),
-                ..SupportedVersions::default()
+                newest_fork: self.newest_fork(node),
+                ..SupportedVersions::of_this_program(1)
             },
         };
         let counter = self.counter();
@@ -342,7 +339,7 @@ impl World {
             rpc_url: "http://stranger:8545".to_owned(),
             software_version: String::new(),
             zone: None,
-            supported_versions: SupportedVersions::default(),
+            supported_versions: SupportedVersions::of_this_program(1),
         };
         let counter = self.counter();
         let signed = VerifiedCaller {

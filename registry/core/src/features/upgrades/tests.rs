@@ -117,7 +117,7 @@ fn a_fork_prevents_rollback_to_a_release_that_lacks_it() {
 
 #[test]
 fn a_parameter_change_needs_a_supporting_release_and_prevents_rollback() {
-    let mut network = Network::new(4);
+    let mut network = Network::with_params_version(4, 0);
     let (gas, signed) = (Some(30_000_000), "epoch_signed");
     assert_eq!(code(network.set_gas_limit(gas, None)), "params_unknown");
     network.upgrade("good", false).unwrap();

@@ -8,7 +8,7 @@ use crate::{
     Now,
     cluster::{Cluster, tests::*},
     features::backups::sources,
-    types::{node::NodeRecord, rights::SeatApproval},
+    types::rights::SeatApproval,
 };
 
 const SECOND: Now = Duration::from_secs(1);
@@ -57,7 +57,7 @@ fn backups_prefer_the_operators_own_node_even_as_leader_to_nodes_of_other_organi
         .validator_conduct
         .set_leader(Some(NodeId::numbered(3)));
     for i in 1..=4 {
-        let mut record = NodeRecord::of_member(&member(i), i.into());
+        let mut record = node_record(i);
         record.instance_label = None;
         if i == 3 {
             record.seat_approval = SeatApproval::Approved;
@@ -90,7 +90,7 @@ fn a_lagging_node_is_a_backup_source_when_no_other_node_is_left() {
 #[test]
 fn a_backup_sources_published_url_is_listed_after_its_registered_url_with_the_same_scheme() {
     let (mut state, label) = (state(4), NodeId::numbered(5));
-    let mut record = NodeRecord::of_member(&member(5), 5);
+    let mut record = node_record(5);
     record.rpc_url = "https://node5:8545".to_owned();
     state.kernel.nodes.apply_record(record, None);
     assert_eq!(sources::endpoint(&state.kernel, &label), None, "a stranger");

@@ -10,6 +10,7 @@ use axolotl_common::{
     Epoch, Fork, ForkActivation, ForkChange, Height, KeyPair, NodeId, ProcessId, PublicKey,
     SupportedVersions, VolumeId,
     genesis::{ConsensusTiming, GenesisTemplate},
+    params::PARAMS_VERSION,
     recovery::StartId,
     registry_api::{
         Heartbeat, Notice, RegisterRequest, Role, RuntimeInfo, StatusResponse, UpgradePhase,
@@ -57,6 +58,8 @@ pub(super) struct Network {
     core: RegistryCore,
     stored: StoreContents,
     n: u64,
+    /// The newest version of parameter records that the first release supports.
+    first_params_version: u32,
     clock: Now,
     /// When the registry was started.
     started: Now,
@@ -122,11 +125,18 @@ fn settle<T>(stored: &mut StoreContents, outcome: InputOutcome<T>) -> T {
 impl Network {
     /// Starts `n` nodes, and waits until all of them vote.
     pub(super) fn new(n: u64) -> Self {
+        Self::with_params_version(n, PARAMS_VERSION)
+    }
+
+    /// Like [`Self::new`], with a first release that supports parameter records up to a version.
+    /// The releases "good" and "converts" support one more.
+    pub(super) fn with_params_version(n: u64, first_params_version: u32) -> Self {
         let mut stored = StoreContents::default();
         let mut network = Self {
             core: open(&mut stored, n, 1),
             stored,
             n,
+            first_params_version,
             clock: Now::ZERO,
             started: Now::ZERO,
             counter: 0,
@@ -397,16 +407,18 @@ impl Network {
             software_version: String::new(),
             zone: None,
             supported_versions: SupportedVersions {
-                supports_owners_charter: false,
                 oldest_protocol: protocol,
                 newest_protocol: protocol,
-                supports_owners: true,
                 data_format_version: if release == Some("converts") { 2 } else { 1 },
                 newest_fork: match release {
                     Some("good" | "converts") => NEXT_FORK,
                     _ => Fork::OSAKA,
                 },
-                newest_params_version: matches!(release, Some("good" | "converts")).into(),
+                newest_params_version: match release {
+                    Some("good" | "converts") => self.first_params_version + 1,
+                    _ => self.first_params_version,
+                },
+                ..SupportedVersions::of_this_program(1)
             },
         };
         self.counter += 1;
