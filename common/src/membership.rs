@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 pub use self::{
     check::{
         MAX_EPOCH_STEP, PlannedRecordFault, ValidatorListFault, check_members,
-        check_pending_record, check_planned, leaves_room_for_recovery,
+        check_pending_record, check_planned, check_unsigned_record, leaves_room_for_recovery,
     },
     lineage::{BrokenRecordChain, changes_owners, follow_owners, follow_records},
     moved_seats::SeatChangeCounts,

@@ -176,7 +176,27 @@ pub fn check_pending_record(
     height: Height,
     signed: &SignedRecord,
 ) -> Result<(), PlannedRecordFault> {
-    let record = &signed.record;
+    check_unsigned_record(validators, height, &signed.record)?;
+
+    if authorities.first_authority_key.is_none() {
+        return Err(PlannedRecordFault::FixedMembership);
+    }
+    match authorities.signer(chain, validators.ownership(), signed) {
+        Some(_) => Ok(()),
+        None => Err(PlannedRecordFault::Signature),
+    }
+}
+
+/// Checks a record like [`check_pending_record`], except for the authority's signature. The
+/// registry calls this before it signs.
+///
+/// # Errors
+/// The first fault found.
+pub fn check_unsigned_record(
+    validators: &ValidatorSet,
+    height: Height,
+    record: &EpochRecord,
+) -> Result<(), PlannedRecordFault> {
     if !record.kind.is_planned() || record.lost_epoch_handover.is_some() {
         return Err(PlannedRecordFault::Kind(record.kind.clone()));
     }
@@ -213,12 +233,5 @@ pub fn check_pending_record(
     if record.kind.changes_rules() && record.members != validators.members() {
         return Err(PlannedRecordFault::MovesSeats);
     }
-
-    if authorities.first_authority_key.is_none() {
-        return Err(PlannedRecordFault::FixedMembership);
-    }
-    match authorities.signer(chain, validators.ownership(), signed) {
-        Some(_) => Ok(()),
-        None => Err(PlannedRecordFault::Signature),
-    }
+    Ok(())
 }
