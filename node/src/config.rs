@@ -20,7 +20,10 @@ use std::{
 };
 
 use axolotl_chain::{StateHistoryRetention, TrustedBlock};
-use axolotl_common::{Hash, NodeId, PublicKey, Zone, registry_api::Role};
+use axolotl_common::{
+    Hash, NodeId, PublicKey, Zone,
+    registry_api::{FOLLOWER_LABEL, Role},
+};
 use axolotl_engine::sync::SyncMode;
 use axolotl_rpc::{AllowedOrigins, RpcLimits};
 use axolotl_service::{
@@ -46,7 +49,6 @@ use history::{HistoryBlocksArg, StateHistoryArg};
 
 /// The range of values that interval and timeout settings accept.
 const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::from_secs(86_400);
-const FOLLOWER_LABEL: &str = "follower";
 const SYNC_MODES: [(&str, SyncMode); 3] = [
     ("auto", SyncMode::Auto),
     ("full", SyncMode::Full),

@@ -155,8 +155,8 @@ pub struct PeerEntry {
     pub multiaddrs: Vec<String>,
 }
 
-/// Limit on the entries of [`Directive::Peers`]. It is also the number of nodes that a registry
-/// keeps on record, and of peers that a node admits. A node ignores further entries.
+/// Limit on the entries of [`Directive::Peers`] and of [`Directive::Bar`]. It is also the number of
+/// peers that a node admits. A node ignores further entries.
 pub const MAX_LISTED_PEERS: usize = 1_024;
 /// Limit on the addresses of one [`PeerEntry`], the same as for a registration. A node ignores
 /// further addresses.

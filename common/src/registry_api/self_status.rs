@@ -15,6 +15,9 @@ use crate::{
     versions::SupportedVersions,
 };
 
+/// The label of a follower without a `NODE_ID`.
+pub const FOLLOWER_LABEL: &str = "follower";
+
 /// Answer to `GET /status` on a node's own HTTP port.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeSelfStatus {

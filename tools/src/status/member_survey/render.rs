@@ -7,7 +7,8 @@ use axolotl_client::{
     table::{self, Cell, plain},
 };
 use axolotl_common::registry_api::{
-    ChainView, HealthCondition, NodeSelfStatus, RegistryView, StatusCheckStrictness, ValidatorView,
+    ChainView, FOLLOWER_LABEL, HealthCondition, NodeSelfStatus, RegistryView,
+    StatusCheckStrictness, ValidatorView,
 };
 
 use super::MemberSurvey;
@@ -84,16 +85,20 @@ fn headline(status: &NodeSelfStatus, now: SystemTime) -> String {
 /// Describes a node's label, role, owner and height.
 fn summary(status: &NodeSelfStatus) -> String {
     let view = status.chain_view.as_deref();
-    let kind = match view {
-        Some(view) if view.is_follower => "a follower",
-        _ if status.is_validator => "a validator",
-        _ => "a non-validator",
+    let is_follower = view.is_some_and(|view| view.is_follower);
+    let kind = if is_follower {
+        "a follower"
+    } else if status.is_validator {
+        "a validator"
+    } else {
+        "a non-validator"
     };
+
     // A follower's default label would only repeat its kind.
     let label = status
         .node_id
         .as_ref()
-        .filter(|label| kind.strip_prefix("a ") != Some(label.as_str()))
+        .filter(|label| !is_follower || label.as_str() != FOLLOWER_LABEL)
         .map_or(String::new(), |label| format!("{label}, "));
     let owner = view
         .and_then(|view| view.node_owner.as_ref())
