@@ -67,6 +67,13 @@ pub fn set_origin(template: &mut serde_json::Value, origin: u64) {
     }
 }
 
+/// Makes the chain of a genesis template follow Prague, until a record activates Osaka.
+pub fn remove_osaka(template: &mut serde_json::Value) {
+    if let Some(config) = template["config"].as_object_mut() {
+        config.remove("osakaTime");
+    }
+}
+
 /// Returns the genesis template of a development chain.
 pub fn dev_template() -> serde_json::Value {
     serde_json::json!({ "config": chain_config(DEV_CHAIN_ID), "alloc": dev_alloc() })

@@ -13,6 +13,7 @@
 //! - **Load.** `Load` runs flat out while a test waits for it and for a second afterwards, and
 //!   slowly otherwise. `unthrottle` lifts that.
 
+pub mod agreement;
 pub mod application;
 pub mod binaries;
 mod calls;

@@ -9,6 +9,7 @@
 //! - there is one chain, with every transaction that the client got a receipt for, and with the receipts and logs of its first
 //!   blocks, although successors backfill more slowly than the steps follow each other;
 //! - an accepted command takes effect, a refused one has none, and a timeout says that the outcome is unknown;
+//! - the registry says what the nodes do, on a chain whose parameters and forks are no longer those of its genesis;
 //! - a failure causes what the status said that it would;
 //! - a halt is reported, and ends by the advice of the status; the simulator checks the same with faults that are never lifted
 //!   (`sim/liveness.rs`);
@@ -89,16 +90,18 @@ impl Steps {
             kill
         )?;
         if is_archived && (kills || action.is_outage()) {
-            archive::caught_up(site).await.map(drop)
+            archive::caught_up(site).await?;
         } else {
-            checks::settled(site).await.map(drop)
+            checks::settled(site).await?;
         }
+        checks::registry_agrees(site).await
     }
 }
 
 async fn live(fixed_seed: u64) -> anyhow::Result<()> {
     let mut steps = Steps::new(fixed_seed);
     let mut site = Site::start(Deployment::draw(&mut steps.dice)).await?;
+    actions::leave_genesis_behind(&site).await?;
     steps.take(&mut site, if soak() { 20 } else { 7 }).await?;
     checks::finish(site).await
 }
@@ -119,12 +122,14 @@ async fn a_chain_that_loses_every_disk_twice_is_restored_both_times_from_one_bac
     })
     .await?;
     ensure!(site.deployment.archived, "this release cannot restore");
+    actions::leave_genesis_behind(&site).await?;
     let early = archive::caught_up(&site).await?;
     for height in [None, Some(early)] {
         steps.take(&mut site, count).await?;
         site.shell.note("the site is lost");
         let restored = Box::pin(archive::lose_site(&mut site, height)).await;
         restored.with_context(|| format!("the restore to height {height:?}"))?;
+        checks::registry_agrees(&site).await?;
     }
     checks::finish(site).await
 }
@@ -137,20 +142,18 @@ async fn bad_disks_heal_under_load() -> anyhow::Result<()> {
     checks::finish(site).await
 }
 
+/// The core of the system tier and `scripts/search.sh` select it by its name.
 #[tokio::test]
-async fn a_random_deployment_survives_random_operations_and_faults_with_seed_1()
--> anyhow::Result<()> {
+async fn first_seed() -> anyhow::Result<()> {
     live(1).await
 }
 
 #[tokio::test]
-async fn a_random_deployment_survives_random_operations_and_faults_with_seed_2()
--> anyhow::Result<()> {
+async fn second_seed() -> anyhow::Result<()> {
     live(2).await
 }
 
 #[tokio::test]
-async fn a_random_deployment_survives_random_operations_and_faults_with_seed_3()
--> anyhow::Result<()> {
+async fn third_seed() -> anyhow::Result<()> {
     live(3).await
 }

@@ -14,6 +14,9 @@ use super::{
     view::View,
 };
 
+/// The client adds two or three blocks a second, so the fork comes in the middle of a life.
+const BLOCKS_UNTIL_FORK: u64 = 200;
+
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Action {
     Restart(Kind),
@@ -307,6 +310,22 @@ async fn set_gas_limit(site: &Site, limit: u64) -> anyhow::Result<()> {
             .is_some_and(|params| params.params_in_force.gas_limit == limit)
     };
     site.until("the new gas limit", is_in_force).await.map(drop)
+}
+
+/// Changes a parameter and schedules a fork, so that the genesis no longer describes the chain.
+pub(super) async fn leave_genesis_behind(site: &Site) -> anyhow::Result<()> {
+    set_gas_limit(site, 19_000_000).await?;
+
+    let before = site.status().await?;
+    let height = before.height.0 + BLOCKS_UNTIL_FORK;
+    site.operate(&format!("forks --fork osaka --at {height}"))
+        .await?;
+    if site.deployment.owners {
+        governance::carry(site).await?;
+    }
+    site.until("the fork's record", |status| status.epoch > before.epoch)
+        .await
+        .map(drop)
 }
 
 /// Rolls out a copy of the program, or restarts hand-started nodes one at a time as a package upgrade would.

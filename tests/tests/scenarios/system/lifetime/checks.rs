@@ -3,6 +3,7 @@
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{NodeStatus, Role, StatusResponse, ZONE_AT_RISK};
+use axolotl_tests::agreement;
 
 use super::{
     archive, green,
@@ -48,6 +49,15 @@ pub(super) async fn settled(site: &Site) -> anyhow::Result<StatusResponse> {
         lie = green::lasting_lie(site) => Err(lie),
         Ok(unit) = crashed => anyhow::bail!("{} has exited by itself", unit.name),
     }
+}
+
+/// Waits until the registry says what the nodes do.
+pub(super) async fn registry_agrees(site: &Site) -> anyhow::Result<()> {
+    let connect = |url: &str| JsonRpcClient::with_http_client(site.http.clone(), url);
+    eventually("the registry to agree with the nodes", async || {
+        agreement::check(&site.status().await?, connect).await
+    })
+    .await
 }
 
 fn check_whole(site: &Site, status: &StatusResponse) -> anyhow::Result<()> {

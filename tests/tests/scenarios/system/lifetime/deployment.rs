@@ -35,6 +35,8 @@ pub(super) struct Deployment {
     pub(super) secure: bool,
     /// A genesis above 2 MiB.
     pub(super) large: bool,
+    /// A genesis that leaves Osaka to a record.
+    pub(super) lacks_osaka: bool,
     /// Height of the genesis block.
     pub(super) origin: u64,
     /// A continuous backup in `archive`, which all replicas share. Its password is the token.
@@ -81,6 +83,7 @@ impl Deployment {
             offline: false,
             secure: dice.one_in(2),
             large: dice.one_in(3),
+            lacks_osaka: true,
             origin,
             archived: true,
             slow_backfill: true,
@@ -191,6 +194,10 @@ impl Deployment {
                 self.origin
             ));
             files::set_origin(&mut template, self.origin);
+        }
+        if self.lacks_osaka {
+            shell.note("remove osakaTime from chain.json");
+            files::remove_osaka(&mut template);
         }
         if self.large {
             shell.note("add 60 contracts of 20 kB to chain.json");

@@ -1,5 +1,5 @@
-//! A seed draws a deployment, and what its operator and its disks do in an outage. Commands are
-//! interrupted and repeated, and the next starts before the last has ended.
+//! A seed draws a chain with a past, and what its operator and its disks do in an outage. Commands
+//! are interrupted and repeated, and the next starts before the last has ended.
 //!
 //! A command may refuse or fail: only the [laws](laws::Law) decide, after each step. The oracle
 //! goes by its own lists of receipts and copies, and all commands are public, so `TESTED_PROGRAM`
@@ -8,10 +8,12 @@
 //! | Module | Job |
 //! |---|---|
 //! | `deployment`, `steps`, `request` | draw the chain, the next step, and the flags of a restore |
-//! | `host`, `world` | run and print commands; hold the state of a run |
-//! | `managed`, `restores`, `by_hand`, `storage` | perform the steps |
+//! | `host`, `machine`, `world` | run and print commands, and nodes by hand; hold the state of a run |
+//! | `past` | ages the chain before the first step |
+//! | `managed`, `by_hand`, `handovers`, `governance`, `storage` | perform the steps on a chain that lives |
+//! | `restores`, `restarts`, `second_site`, `old_machines`, `successor` | perform the disasters, and what follows them |
 //! | `ledger`, `inventory`, `consent` | list receipts, copies, and the losses that were accepted |
-//! | `laws`, `oracle`, `rehearsal` | state the laws, and check them on the chain and on its archive |
+//! | `laws`, `oracle`, `head`, `rehearsal` | state the laws, and check them on the chain, its gateway and its archive |
 //!
 //! The output is a shell script with comments. Processes have their own timing, and a step is drawn
 //! from what is possible at that moment, so a replay usually takes the same steps, but not always.
@@ -19,17 +21,26 @@
 mod by_hand;
 mod consent;
 mod deployment;
+mod governance;
+mod handovers;
+mod head;
 mod host;
 mod inventory;
 mod laws;
 mod ledger;
+mod machine;
 mod managed;
+mod old_machines;
 mod oracle;
+mod past;
 mod rehearsal;
 mod request;
+mod restarts;
 mod restores;
+mod second_site;
 mod steps;
 mod storage;
+mod successor;
 mod world;
 
 use anyhow::Context;
@@ -38,7 +49,7 @@ use axolotl_tests::Dice;
 use self::{deployment::Deployment, steps::Step, world::World};
 
 /// Steps of one run. With more, a seed takes over two minutes.
-const STEPS: usize = 6;
+const STEPS: usize = 4;
 
 async fn play(mut dice: Dice) -> anyhow::Result<()> {
     let mut world = World::new(Deployment::draw(&mut dice.split()))?;
@@ -51,7 +62,7 @@ async fn play(mut dice: Dice) -> anyhow::Result<()> {
         previous = Some(step);
         world.site.host.note(&format!("STEP {number}: {step:?}"));
 
-        step.perform(&mut world, &mut dice).await?;
+        Box::pin(step.perform(&mut world, &mut dice)).await?;
         oracle::check(&mut world).await?;
 
         // The operator does not always notice an outage before typing the next command.

@@ -136,5 +136,6 @@ pub(super) fn accept_line(world: &mut World, line: TimelineAncestry) -> anyhow::
     site.floor = floor;
     site.newest_base = Some(base);
     site.line = line;
+    site.is_newly_restarted = true;
     Ok(())
 }

@@ -4,6 +4,7 @@ use std::{
     fs::{self, File},
     os::unix::fs::symlink,
     path::{Path, PathBuf},
+    process::Stdio,
     time::{Duration, Instant},
 };
 
@@ -13,7 +14,10 @@ use axolotl_tests::{
     cluster::{CALL, STOP},
     processes::{self, Signal},
 };
-use tokio::{process::Child, time::timeout};
+use tokio::{
+    process::{Child, Command},
+    time::timeout,
+};
 
 use super::super::{COMMAND, Shell, archivers, kill_all_but};
 
@@ -21,12 +25,26 @@ use super::super::{COMMAND, Shell, archivers, kill_all_but};
 pub(super) const OFFSITE: &str = "offsite";
 /// How long an operator waits for an interrupted command before killing it.
 const COMMAND_GRACE: Duration = Duration::from_secs(2);
+const NAMESPACES: [&str; 4] = ["--net", "--pid", "--kill-child", "--mount-proc"];
 
 /// How a command has ended.
 pub(super) struct Outcome {
     pub(super) succeeded: bool,
     pub(super) stdout: String,
     pub(super) stderr: String,
+}
+
+impl Outcome {
+    async fn of(line: &str, mut command: Command) -> anyhow::Result<Self> {
+        let output = timeout(COMMAND, command.output()).await;
+        let output = output.with_context(|| format!("`{line}` hangs"))??;
+
+        Ok(Self {
+            succeeded: output.status.success(),
+            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+        })
+    }
 }
 
 /// A process in the background.
@@ -77,31 +95,47 @@ impl Host {
         println!("# {:.0?}: {text}", self.run_started.elapsed());
     }
 
+    fn command(&self, line: &str) -> anyhow::Result<Command> {
+        self.shell
+            .command(&format!("{} {line}", self.registry_access))
+    }
+
     /// Runs a command without printing it.
     pub(super) async fn poll(&self, line: &str) -> anyhow::Result<Outcome> {
-        let mut command = self
-            .shell
-            .command(&format!("{} {line}", self.registry_access))?;
-        let output = timeout(COMMAND, command.output()).await;
-        let output = output.with_context(|| format!("`{line}` hangs"))??;
-
-        Ok(Outcome {
-            succeeded: output.status.success(),
-            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
-            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-        })
+        Outcome::of(line, self.command(line)?).await
     }
 
     /// Runs a command that may fail.
     pub(super) async fn attempt(&self, line: &str) -> anyhow::Result<Outcome> {
         println!("{}", as_typed(line));
-        let outcome = self.poll(line).await?;
+        Ok(self.show(self.poll(line).await?))
+    }
 
+    /// As [`Self::attempt`], but the command sees neither the processes nor the ports of other hosts.
+    pub(super) async fn attempt_isolated(&self, line: &str) -> anyhow::Result<Outcome> {
+        println!("unshare {} {}", NAMESPACES.join(" "), as_typed(line));
+        let plain = self.command(line)?.into_std();
+        let variables = plain.get_envs();
+
+        let mut command = Command::new("unshare");
+        command
+            .args(NAMESPACES)
+            .arg(plain.get_program())
+            .args(plain.get_args())
+            .env_clear()
+            .envs(variables.filter_map(|(name, value)| Some((name, value?))))
+            .current_dir(self.shell.0.home())
+            .stdin(Stdio::null())
+            .kill_on_drop(true);
+        Ok(self.show(Outcome::of(line, command).await?))
+    }
+
+    fn show(&self, outcome: Outcome) -> Outcome {
         quote(&outcome.stderr);
         if !outcome.succeeded {
             self.note("it failed");
         }
-        Ok(outcome)
+        outcome
     }
 
     /// Runs a command without which the run cannot go on; returns its standard output.
@@ -236,6 +270,12 @@ impl Host {
         } else {
             Ok(fs::remove_file(path)?)
         }
+    }
+
+    pub(super) fn copy(&self, from: &str, to: &str) -> anyhow::Result<()> {
+        println!("cp {from} {to}");
+        fs::copy(self.path(from), self.path(to))?;
+        Ok(())
     }
 
     pub(super) fn rename(&self, from: &str, to: &str) -> anyhow::Result<()> {

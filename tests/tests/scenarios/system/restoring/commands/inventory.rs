@@ -91,7 +91,7 @@ pub(super) fn take(world: &World) -> Vec<Holder> {
         .concat()
     {
         holders.push(Holder {
-            contents: Contents::Disk(read_hashes(&host.path(&disk))),
+            contents: Contents::Disk(read_hashes(&host.path(&disk), world.deployment.origin)),
             is_damaged: false,
             path: disk,
         });
@@ -128,8 +128,8 @@ pub(super) fn disks_in(host: &Host, place: &str) -> Vec<String> {
     disks
 }
 
-fn read_hashes(disk: &Path) -> BTreeMap<Height, Hash> {
-    let Ok(mut log) = StoppedNodeBlocks::open(disk, Origin::default()) else {
+fn read_hashes(disk: &Path, origin: Origin) -> BTreeMap<Height, Hash> {
+    let Ok(mut log) = StoppedNodeBlocks::open(disk, origin) else {
         return BTreeMap::new();
     };
 

@@ -2,7 +2,7 @@
 
 use anyhow::anyhow;
 
-/// The laws of commands that repair or delete.
+/// The six laws of commands that repair or delete, and what a chain with a past adds to them.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Law {
     ReceiptsStay = 1,
@@ -11,6 +11,10 @@ pub(super) enum Law {
     RepeatingFinishes,
     RestorableRestores,
     OneBranch,
+    HeadStays,
+    RetiredSignsNothing,
+    RegistryAgrees,
+    ManualWorks,
 }
 
 impl Law {
@@ -22,6 +26,10 @@ impl Law {
             Self::RepeatingFinishes => "repeating a command only finishes it",
             Self::RestorableRestores => "what is called restorable or verified is there",
             Self::OneBranch => "a timeline has one branch and one number",
+            Self::HeadStays => "a gateway's head falls only with a new timeline",
+            Self::RetiredSignsNothing => "a validator signs nothing in an epoch that has ended",
+            Self::RegistryAgrees => "the registry says what the nodes do",
+            Self::ManualWorks => "a procedure of the manual works on intact data",
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::ensure;
 use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{
-    BlockRanges, ChainId, ChainRef, Epoch, Hash, Height, TimelineAncestry,
+    BlockRanges, ChainId, ChainRef, Epoch, Hash, Height, Origin, PublicKey, TimelineAncestry,
     registry_api::PastEpochChange,
 };
 use axolotl_tests::Acknowledged;
@@ -70,14 +70,15 @@ impl Ledger {
         self.lines.iter().find(|line| timeline_name(line) == name)
     }
 
-    /// Fetches the hashes of new blocks up to `head`.
+    /// Fetches the hashes of new blocks up to a head.
     pub(super) async fn fetch_hashes(
         &self,
         gateway: &JsonRpcClient,
         line: &TimelineAncestry,
-        head: Height,
+        head: &NodeHead,
     ) -> anyhow::Result<Vec<(Height, Option<Hash>)>> {
-        let mut heights = Vec::from_iter((1..=head.0).map(Height));
+        let first = head.origin.first_block();
+        let mut heights = Vec::from_iter((first.0..=head.height.0).map(Height));
         heights.retain(|height| !self.requested.contains(&block_id(line, *height)));
 
         let mut found = Vec::new();
@@ -130,6 +131,8 @@ pub(super) struct Lineage {
     pub(super) line: TimelineAncestry,
     /// The blocks above which it was restarted or recovered. No node may serve them yet.
     pub(super) bases: Vec<(Height, Hash)>,
+    /// The validators of the newest record; none in the epoch of the genesis.
+    pub(super) validators: Vec<PublicKey>,
 }
 
 /// The part of `axolotl_status` that says where a node stands.
@@ -137,7 +140,9 @@ pub(super) struct Lineage {
 pub(super) struct NodeHead {
     chain_id: u64,
     genesis_hash: Hash,
-    epoch: Epoch,
+    #[serde(default)]
+    origin: Origin,
+    pub(super) epoch: Epoch,
     pub(super) height: Height,
     pub(super) head: Hash,
 }
@@ -168,6 +173,13 @@ impl NodeHead {
                     .map(|handover| (record.starts_after_height, handover.base_block_hash)),
             );
         }
-        Ok(Lineage { line, bases })
+
+        let newest = changes.last().into_iter();
+        let members = newest.flat_map(|change| &change.signed_record.record.members);
+        Ok(Lineage {
+            line,
+            bases,
+            validators: members.map(|member| member.public_key).collect(),
+        })
     }
 }

@@ -1,31 +1,23 @@
 //! Steps on a chain of `axolotl up`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use axolotl_common::registry_api::RuntimeInfo;
+use axolotl_common::registry_api::{NodeStatus, RuntimeInfo};
 use axolotl_tests::{
     Dice,
     followers::genesis_hash,
     ports::free_port,
     processes::{self, Signal},
-    wait,
 };
 
 use super::{
-    deployment::BLOCK_INTERVALS,
-    oracle,
-    request::Request,
-    restores, storage,
-    world::{ARCHIVE, World},
+    deployment::NODE_SETTINGS, old_machines, oracle, past, request::Request, restores, storage,
+    world::World,
 };
 
 /// The name of the follower's job and data directory.
 pub(super) const FOLLOWER: &str = "follower";
-/// New nodes copy the state and then backfill, as on a chain with a long history.
-pub(super) const STATE_SYNC: &str = "SYNC=snapshot";
-/// Time for a site to notice that the archive has a later timeline.
-const OLD_COPY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts the first validators. A chain that is to lack its first blocks is not archived yet.
 pub(super) async fn create(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
@@ -34,10 +26,12 @@ pub(super) async fn create(world: &mut World, dice: &mut Dice) -> anyhow::Result
         world.deployment = deployment.without_archive();
     }
 
+    past::write_template(world, "").await?;
     let line = format!(
-        "{} {} {STATE_SYNC} {BLOCK_INTERVALS} up --detach --silent --nodes {}",
+        "{} {} {NODE_SETTINGS} up --detach --silent --genesis {} --nodes {}",
         world.deployment.backup_variables(),
         deployment.draw_backfill(dice),
+        past::TEMPLATE,
         deployment.validators
     );
     world.site.host.require(&line).await?;
@@ -65,7 +59,7 @@ pub(super) async fn up(world: &World, backfill: &str) -> anyhow::Result<()> {
     }
 
     let backup = world.deployment.backup_variables();
-    let line = format!("{backup} {backfill} {STATE_SYNC} up --detach --silent --timeout 15s");
+    let line = format!("{backup} {backfill} {NODE_SETTINGS} up --detach --silent --timeout 15s");
     host.attempt(&line).await.map(drop)
 }
 
@@ -85,13 +79,31 @@ pub(super) async fn start_follower(world: &mut World, dice: &mut Dice) -> anyhow
     }
     let line = format!(
         "DATA_DIR={FOLLOWER} FOLLOW={} GENESIS_HASH={genesis} RPC_PORT={} HTTP_PORT={} {} \
-         {STATE_SYNC} node",
+         {NODE_SETTINGS} node",
         host.gateway.url(),
         free_port()?,
         free_port()?,
         world.deployment.draw_backfill(dice)
     );
     host.start_service(FOLLOWER, &line)
+}
+
+/// Drains a validator, and mostly removes it.
+pub(super) async fn replace_validator(
+    world: &mut World,
+    validator: &NodeStatus,
+    dice: &mut Dice,
+) -> anyhow::Result<()> {
+    old_machines::keep(world, validator).await?;
+    oracle::transfer(world, 2).await?;
+
+    let (host, label) = (&world.site.host, &validator.id);
+    let drain = format!("nodes drain {label} --yes --timeout 60s");
+    if host.attempt(&drain).await?.succeeded && !dice.one_in(3) {
+        let remove = format!("nodes remove {label} --yes --timeout 8s");
+        host.attempt(&remove).await?;
+    }
+    Ok(())
 }
 
 /// Stops, kills, drains or removes one of the registry's nodes.
@@ -136,67 +148,6 @@ pub(super) async fn prune(world: &World) -> anyhow::Result<()> {
     for label in kept_data(world).await {
         let line = format!("nodes prune {label} --yes --timeout 5s");
         world.site.host.attempt(&line).await?;
-    }
-    Ok(())
-}
-
-/// Restores the archive at a second site. Then the first one boots, and its operator disowns the
-/// timeline of the second, which may still run. One of the two sites is left afterwards.
-pub(super) async fn disown_second_site(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
-    storage::await_archive(world).await;
-    world.site.host.cut_power().await?;
-
-    let first = world.switch_to(world.second_site()?);
-    let old_timeline = world.site.line.current();
-    restores::run_to_end(world, &Request::plain(Some(ARCHIVE.to_owned())), dice).await?;
-    let is_restored = oracle::transfer(world, 3).await?;
-    storage::await_archive(world).await;
-    oracle::check(world).await?;
-
-    let timeline = world.site.line.current();
-    let keeps_running = is_restored && timeline != old_timeline && !dice.one_in(3);
-    if !keeps_running {
-        world.site.host.cut_power().await?;
-    }
-
-    let mut second = world.switch_to(first);
-    boot_old_copy(world).await?;
-    let line = format!(
-        "backup disown --timeline {} --accept-data-loss",
-        timeline.first_epoch
-    );
-    let is_disowned = world.site.host.attempt(&line).await?.succeeded;
-    if !keeps_running {
-        return Ok(());
-    }
-
-    let mut first = world.switch_to(second);
-    oracle::transfer(world, 2).await?;
-    oracle::await_history(world).await?;
-    oracle::check(world).await?;
-    if is_disowned {
-        second = world.switch_to(first);
-        second.host.cut_power().await
-    } else {
-        first.host.cut_power().await
-    }
-}
-
-/// Starts a site whose chain was continued elsewhere, and waits until its registry says so.
-async fn boot_old_copy(world: &World) -> anyhow::Result<()> {
-    let host = &world.site.host;
-    let backup = world.deployment.backup_variables();
-    host.attempt(&format!(
-        "{backup} {STATE_SYNC} up --detach --silent --timeout 4s"
-    ))
-    .await?;
-
-    let started = Instant::now();
-    while started.elapsed() < OLD_COPY_TIMEOUT
-        && let Ok(status) = host.shell.status().await
-        && status.warnings.iter().all(|one| one.code != "old_copy")
-    {
-        wait::span(Duration::from_millis(500)).await;
     }
     Ok(())
 }

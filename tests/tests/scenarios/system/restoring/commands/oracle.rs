@@ -6,12 +6,13 @@ use std::{
 };
 
 use anyhow::ensure;
+use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::{BlockRanges, Height};
-use axolotl_tests::{Acknowledged, load, wait};
+use axolotl_tests::{Acknowledged, agreement, cluster::CALL, load, wait};
 use serde_json::json;
 
 use super::{
-    consent,
+    consent, head,
     inventory::{self, copies},
     laws::Law,
     ledger::{Lineage, NodeHead, heights_of, timeline_name},
@@ -30,6 +31,14 @@ const MOVE_TIME: Duration = Duration::from_secs(2);
 const BACKFILL_TIME: Duration = Duration::from_secs(12);
 /// Time for the archiver to bring back a few hundred blocks at full rate.
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
+/// The conditions of a registry whose store may not be that of the chain.
+const STORE_IN_DOUBT: [&str; 5] = [
+    "take_over_needed",
+    "unknown_record",
+    "old_copy",
+    "orphaned_data",
+    "foreign_genesis",
+];
 
 /// Learns on which line the site runs, and the hashes of its new blocks. Returns `false` if the
 /// site does not say, or a restore replaces it meanwhile.
@@ -37,31 +46,38 @@ pub(super) async fn observe(world: &mut World) -> anyhow::Result<bool> {
     // A command that ends during the calls below may still have changed the line.
     world.site.host.reap();
     let is_restoring = world.site.host.runs_command();
+    head::check(&mut world.site).await?;
 
     let gateway = &world.site.host.gateway;
     let read = async {
         let head = NodeHead::of(gateway).await?;
-        let Lineage { line, bases } = match head.lineage(gateway).await {
+        let lineage = match head.lineage(gateway).await {
             // Damage may hide the records, but only a restore changes the line.
             Err(_) if world.site.consents.is_empty() => Lineage {
                 line: world.site.line.clone(),
                 bases: Vec::new(),
+                validators: world.site.validators.clone(),
             },
             lineage => lineage?,
         };
-        let ledger = &world.ledger;
-        let mut hashes = ledger.fetch_hashes(gateway, &line, head.height).await?;
-        hashes.extend(bases.into_iter().map(|(height, hash)| (height, Some(hash))));
+        let Lineage { line, bases, .. } = &lineage;
+        let mut hashes = world.ledger.fetch_hashes(gateway, line, &head).await?;
+        hashes.extend(bases.iter().map(|(height, hash)| (*height, Some(*hash))));
 
         if is_restoring {
             let later = NodeHead::of(gateway).await?.lineage(gateway).await?;
-            ensure!(later.line == line, "the line has changed");
+            ensure!(later.line == *line, "the line has changed");
         }
-        Ok((line, hashes))
+        Ok((head, lineage, hashes))
     };
-    let Ok((line, hashes)) = read.await else {
+    let Ok((head, lineage, hashes)) = read.await else {
         return Ok(false);
     };
+
+    let line = lineage.line;
+    world.site.height = head.height;
+    world.site.epoch = head.epoch;
+    world.site.validators = lineage.validators;
 
     world.ledger.add_line(&line);
     world.ledger.add_hashes(&line, hashes);
@@ -268,12 +284,31 @@ async fn check_status(world: &mut World) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Checks that the registry soon says what the nodes do, unless it reports that it may not know.
+async fn check_registry(world: &World) -> anyhow::Result<()> {
+    let agreed = wait::until_polling("that", DETECTION_TIMEOUT, POLL_INTERVAL, async || {
+        let Ok(status) = world.site.host.shell.status().await else {
+            return Ok(());
+        };
+        let mut conditions = status.health_conditions.iter().flatten();
+        let admits_doubt = conditions.any(|one| STORE_IN_DOUBT.contains(&one.code.as_str()));
+        if admits_doubt {
+            return Ok(());
+        }
+        agreement::check(&status, |url| JsonRpcClient::new(url, CALL)).await
+    });
+
+    let outcome = agreed.await;
+    outcome.map_err(|error| Law::RegistryAgrees.broken(&error.to_string()))
+}
+
 /// Checks the laws that need no restore. A site that is down breaks none of them by that.
 pub(super) async fn check(world: &mut World) -> anyhow::Result<()> {
     observe(world).await?;
     check_copies(world).await?;
     check_numbers(world)?;
     check_status(world).await?;
+    check_registry(world).await?;
     check_machines(world).await
 }
 

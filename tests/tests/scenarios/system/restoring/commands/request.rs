@@ -10,6 +10,9 @@ use super::{
     world::{ARCHIVE, BACKUPS, DISKS, World},
 };
 
+/// Where `--unpack` writes.
+pub(super) const UNPACKED: &str = "unpacked";
+
 /// What a restore does with its plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
@@ -82,6 +85,16 @@ impl Request {
         request
     }
 
+    /// Returns the restore of a site whose nodes are started by hand.
+    pub(super) fn with_mode(self, mode: Mode) -> Self {
+        Self {
+            mode,
+            nodes: None,
+            spares: None,
+            ..self
+        }
+    }
+
     pub(super) fn reads_archive(&self, world: &World) -> bool {
         match &self.source {
             Some(source) => source == ARCHIVE,
@@ -141,11 +154,11 @@ impl fmt::Display for Request {
             }
         }
 
-        f.write_str(match self.mode {
-            Mode::Start => " --timeout 40s",
-            Mode::NoStart => " --no-start",
-            Mode::DryRun => " --dry-run",
-            Mode::Unpack => " --unpack unpacked",
-        })
+        match self.mode {
+            Mode::Start => f.write_str(" --timeout 60s"),
+            Mode::NoStart => f.write_str(" --no-start"),
+            Mode::DryRun => f.write_str(" --dry-run"),
+            Mode::Unpack => write!(f, " --unpack {UNPACKED}"),
+        }
     }
 }

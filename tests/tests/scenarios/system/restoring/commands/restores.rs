@@ -6,16 +6,17 @@ use axolotl_tests::{Dice, processes::Signal, wait};
 
 use super::{
     consent::Consent,
+    deployment::NODE_SETTINGS,
     inventory::disks_in,
-    managed, oracle,
-    request::{Mode, Request},
+    managed, old_machines, oracle,
+    request::{Mode, Request, UNPACKED},
     storage,
-    world::{ARCHIVE, DISKS, World},
+    world::{DISKS, World},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Time for a restore to start its chain, or to fail.
-const START_TIMEOUT: Duration = Duration::from_secs(70);
+const START_TIMEOUT: Duration = Duration::from_secs(100);
 /// How long an operator waits for the old blocks before doing something else.
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(6);
 /// About as long as a restore takes until its chain runs. Most of that is its wait for the archive.
@@ -65,9 +66,11 @@ async fn suffer(world: &mut World, outage: Outage, dice: &mut Dice) -> anyhow::R
     if !dice.one_in(4) {
         storage::await_archive(world).await;
     }
+    old_machines::keep_all(world).await?;
     oracle::observe(world).await?;
 
-    // A restore refuses while a follower runs on its machine.
+    // A restore refuses while a follower or an old validator runs on its machine.
+    old_machines::switch_off(&mut world.site).await?;
     let host = &mut world.site.host;
     host.end(managed::FOLLOWER, Signal::TERM).await?;
     match outage {
@@ -113,11 +116,8 @@ async fn run(
     let backup = world.deployment.backup_variables();
     let backfill = world.deployment.draw_backfill(dice);
     let host = &mut world.site.host;
-    host.remove("unpacked")?;
-    let job = host.start_command(&format!(
-        "{backup} {backfill} {} {request}",
-        managed::STATE_SYNC
-    ))?;
+    host.remove(UNPACKED)?;
+    let job = host.start_command(&format!("{backup} {backfill} {NODE_SETTINGS} {request}"))?;
 
     let mut deadline = Instant::now()
         + match attention {
@@ -203,14 +203,7 @@ pub(super) async fn repeat(world: &mut World, dice: &mut Dice) -> anyhow::Result
 /// Restores a chain that does not start, giving up more with each attempt. Returns whether the
 /// chain takes transactions again.
 pub(super) async fn rescue(world: &mut World, dice: &mut Dice) -> anyhow::Result<bool> {
-    let backups = world.existing_backups();
-    let intact = backups.iter().rfind(|backup| !backup.is_damaged);
-    let archive = world.has_archive().then(|| ARCHIVE.to_owned());
-    let sources = Vec::from_iter(
-        archive
-            .into_iter()
-            .chain(intact.map(|one| one.path.clone())),
-    );
+    let sources = world.best_sources();
 
     world.site.host.cut_power().await?;
     run_to_end(world, &Request::plain(sources.first().cloned()), dice).await?;
@@ -221,7 +214,7 @@ pub(super) async fn rescue(world: &mut World, dice: &mut Dice) -> anyhow::Result
     for source in sources {
         world.site.host.cut_power().await?;
         if world.site.host.path("chain").exists() {
-            let old_home = world.unused_path(&format!("{DISKS}/home"));
+            let old_home = world.unused_name(&format!("{DISKS}/home"));
             world.site.host.rename("chain", &old_home)?;
             world.site.forget_home();
         }

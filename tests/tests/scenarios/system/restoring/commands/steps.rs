@@ -8,14 +8,13 @@ use axolotl_tests::{Dice, cluster::START, wait};
 use super::{
     by_hand,
     deployment::{FAST_BACKFILL, Launcher},
-    managed, oracle, rehearsal, restores, storage,
+    governance, handovers, managed, old_machines, oracle, past, rehearsal, restarts, restores,
+    second_site, storage, successor,
     world::World,
 };
 
 /// Time for a chain whose processes run to take transactions.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(12);
-/// Receipts before the first step. At one block a second, their backfill outlasts several steps.
-const FIRST_RECEIPTS: usize = 30;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
@@ -24,10 +23,15 @@ pub(super) enum Step {
     Backup,
     Rehearse,
     StartOver,
+    RestoreBesideLiveSite,
     DisownSecondSite,
     StopNode,
     Prune,
     ReplaceValidator,
+    StopDuringHandover,
+    ChangeParameter,
+    ChangeFork,
+    AppointRegistry,
     ReturnOldMachines,
     Reboot,
     CopyDisk,
@@ -44,7 +48,9 @@ impl Step {
         let has_restored = world.site.last_restore.is_some();
         let has_backup = !world.existing_backups().is_empty();
         let has_kept_data = is_managed && !managed::kept_data(world).await.is_empty();
-        let has_old_machines = !by_hand::old_machines(world).is_empty();
+        let has_old_machines = old_machines::are_any(&world.site);
+        let has_owners = world.deployment.launcher == Launcher::Owners;
+        let can_restore = is_managed || has_archive || has_backup;
 
         // Most can go wrong while a restore still brings back old blocks.
         let (repeat, backup) = match previous {
@@ -53,17 +59,29 @@ impl Step {
             _ => (5, 3),
         };
 
+        // A restart replaces all validators at once, and their machines have not seen that.
+        let old_machines = if old_machines::have_missed_restart(&world.site) {
+            25
+        } else {
+            5
+        };
+
         let mut steps = vec![
-            (Self::Restore, 14, is_managed),
+            (Self::Restore, 20, can_restore),
             (Self::RepeatRestore, repeat, has_restored),
             (Self::Backup, backup, true),
             (Self::Rehearse, 2, has_archive),
             (Self::StartOver, 1, is_archived),
+            (Self::RestoreBesideLiveSite, 8, has_archive && !has_owners),
             (Self::DisownSecondSite, 3, is_managed && has_archive),
-            (Self::StopNode, if is_managed { 3 } else { 6 }, true),
-            (Self::Prune, 6, has_kept_data),
-            (Self::ReplaceValidator, 5, !is_managed),
-            (Self::ReturnOldMachines, 8, has_old_machines),
+            (Self::StopNode, 3, true),
+            (Self::Prune, 4, has_kept_data),
+            (Self::ReplaceValidator, 4, true),
+            (Self::StopDuringHandover, 5, true),
+            (Self::ChangeParameter, 2, true),
+            (Self::ChangeFork, 2, true),
+            (Self::AppointRegistry, 4, has_owners),
+            (Self::ReturnOldMachines, old_machines, has_old_machines),
             (Self::Reboot, 1, true),
             (Self::CopyDisk, 1, is_managed),
             (Self::DamageDisk, 3, true),
@@ -79,17 +97,23 @@ impl Step {
     pub(super) async fn perform(self, world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
         let is_managed = world.deployment.launcher == Launcher::Up;
         match self {
-            Self::Restore => restores::restore(world, dice).await,
+            Self::Restore if is_managed => restores::restore(world, dice).await,
+            Self::Restore => Box::pin(restarts::restart(world, dice)).await,
             Self::RepeatRestore => restores::repeat(world, dice).await,
             Self::Backup => storage::scheduled_backup(world, dice).await,
             Self::Rehearse => rehearsal::check_spoiled_copies(world, dice).await,
             Self::StartOver => storage::start_over(world, dice).await,
-            Self::DisownSecondSite => Box::pin(managed::disown_second_site(world, dice)).await,
+            Self::RestoreBesideLiveSite => Box::pin(second_site::restore_beside(world)).await,
+            Self::DisownSecondSite => Box::pin(second_site::disown(world, dice)).await,
             Self::StopNode if is_managed => managed::stop_node(world, dice).await,
             Self::StopNode => by_hand::stop_node(world, dice).await,
             Self::Prune => managed::prune(world).await,
-            Self::ReplaceValidator => by_hand::replace_validator(world, dice).await,
-            Self::ReturnOldMachines => by_hand::return_old_machines(world, dice).await,
+            Self::ReplaceValidator => Box::pin(handovers::replace_any(world, dice)).await,
+            Self::StopDuringHandover => Box::pin(handovers::interrupt(world, dice)).await,
+            Self::ChangeParameter => governance::change_parameter(world, dice).await,
+            Self::ChangeFork => governance::change_fork(world, dice).await.map(drop),
+            Self::AppointRegistry => governance::appoint_registry(world).await.map(drop),
+            Self::ReturnOldMachines => Box::pin(old_machines::boot(world, dice)).await,
             Self::Reboot => {
                 world.site.host.cut_power().await?;
                 start(world, world.deployment.draw_backfill(dice)).await
@@ -126,18 +150,20 @@ pub(super) async fn await_service(world: &mut World, timeout: Duration) -> anyho
     Ok(true)
 }
 
-/// Starts the chain, and gives it a history and a backup.
+/// Starts the chain, and gives it a past and a backup.
 pub(super) async fn set_up(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
     match world.deployment.launcher {
         Launcher::Up => Box::pin(managed::create(world, dice)).await?,
-        _ => Box::pin(by_hand::create(world, dice)).await?,
+        _ => Box::pin(by_hand::create(world)).await?,
     }
 
     ensure!(
         await_service(world, START).await?,
         "the chain does not start"
     );
-    oracle::transfer(world, FIRST_RECEIPTS).await?;
+    Box::pin(past::prepare(world, &mut dice.split())).await?;
+
+    oracle::transfer(world, 2).await?;
     if world.deployment.archiving.is_none() || dice.one_in(2) {
         storage::back_up(world, "--keep 1", None).await?;
     }
@@ -177,6 +203,9 @@ pub(super) async fn resume_service(world: &mut World, dice: &mut Dice) -> anyhow
     }
 
     if is_serving {
+        if std::mem::take(&mut world.site.is_newly_restarted) && world.deployment.rotates_token {
+            governance::rotate_token(world).await?;
+        }
         managed::start_follower(world, dice).await?;
         oracle::transfer(world, 3).await?;
     }
@@ -184,8 +213,19 @@ pub(super) async fn resume_service(world: &mut World, dice: &mut Dice) -> anyhow
     Ok(is_serving)
 }
 
-/// Ends a run with a reboot, which shows what only a running command still held.
+/// Ends a run. A successor is a consortium's only way out, so owners found one more often.
 pub(super) async fn finish(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
+    let has_owners = world.deployment.launcher == Launcher::Owners;
+    if !dice.one_in(if has_owners { 2 } else { 5 }) {
+        return Box::pin(reboot_and_rehearse(world, dice)).await;
+    }
+
+    rehearsal::check_all(world).await?;
+    Box::pin(successor::found(world, dice)).await
+}
+
+/// Reboots, which shows what only a running command still held, and restores from the archive.
+async fn reboot_and_rehearse(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
     world
         .site
         .host

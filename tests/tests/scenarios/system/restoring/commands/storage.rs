@@ -93,19 +93,19 @@ pub(super) async fn scheduled_backup(world: &mut World, dice: &mut Dice) -> anyh
     Ok(())
 }
 
-/// Gives the archiver time to store the last receipt.
-pub(super) async fn await_archive(world: &World) {
+/// Gives the archiver time to store the last receipt; returns whether it has.
+pub(super) async fn await_archive(world: &World) -> bool {
     let receipts = world.ledger.receipts_on(&world.site.line);
     let Some(last) = receipts
         .last()
         .filter(|_| world.deployment.archiving.is_some())
     else {
-        return;
+        return false;
     };
 
     let host = &world.site.host;
     if host.shell.status().await.is_err() {
-        return;
+        return false;
     }
     let archived = wait::until("the archiver", ARCHIVER_TIMEOUT, async || {
         let archive = host.shell.status().await?.backup_archive;
@@ -115,9 +115,10 @@ pub(super) async fn await_archive(world: &World) {
         ensure!(height >= Some(Height(last.block_number)), "{archive:?}");
         Ok(())
     });
-    if let Err(error) = archived.await {
-        host.note(&error.to_string());
-    }
+    let outcome = archived.await;
+    outcome
+        .inspect_err(|error| host.note(&error.to_string()))
+        .is_ok()
 }
 
 /// Damages or deletes one file below a directory.
@@ -201,7 +202,7 @@ pub(super) fn damage_backup(world: &mut World, dice: &mut Dice) -> anyhow::Resul
 pub(super) async fn start_over(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
     if world.has_archive() && !dice.one_in(4) {
         // The archiver could add files to a directory while it is being deleted.
-        let lost = world.unused_path("offsite/lost");
+        let lost = world.unused_name("offsite/lost");
         world.site.host.rename(ARCHIVE, &lost)?;
         world.site.host.remove(&lost)?;
 
@@ -221,6 +222,6 @@ pub(super) async fn copy_disk(world: &mut World, dice: &mut Dice) -> anyhow::Res
         return Ok(());
     }
 
-    let copy = world.unused_path(&format!("{DISKS}/disk"));
+    let copy = world.unused_name(&format!("{DISKS}/disk"));
     world.site.host.snapshot(&dice.pick(&disks), &copy).await
 }

@@ -1,13 +1,15 @@
 //! The state of a run.
 
-use std::{collections::BTreeMap, fs, time::Instant};
+use std::{collections::BTreeMap, fmt, fs, time::Instant};
 
-use axolotl_common::{Height, Timeline, TimelineAncestry};
+use axolotl_common::{
+    Epoch, Height, PublicKey, Timeline, TimelineAncestry, registry_api::NodeStatus,
+};
 use tempfile::TempDir;
 
 use super::{
-    by_hand::Machine, consent::Consent, deployment::Deployment, host::Host, inventory::Holder,
-    ledger::Ledger, request::Request,
+    consent::Consent, deployment::Deployment, head::ShownHead, host::Host, inventory::Holder,
+    ledger::Ledger, machine::Machine, old_machines::OldMachine, request::Request,
 };
 
 pub(super) const ARCHIVE: &str = "offsite/archive";
@@ -15,11 +17,34 @@ pub(super) const BACKUPS: &str = "offsite/backups";
 /// Copies of data directories, and homes that were moved away.
 pub(super) const DISKS: &str = "offsite/disks";
 
+/// The files with which the operator of a site that is run by hand signs for its registry.
+pub(super) struct Authority {
+    pub(super) key: String,
+    pub(super) appointment: Option<String>,
+}
+
+impl fmt::Display for Authority {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "--authority-key {}", self.key)?;
+        if let Some(appointment) = &self.appointment {
+            write!(f, " --appointment {appointment}")?;
+        }
+        Ok(())
+    }
+}
+
 /// A registry with its nodes and gateway, and what the oracle expects of them.
 pub(super) struct Site {
     pub(super) host: Host,
     /// The timelines on which it was last seen to run.
     pub(super) line: TimelineAncestry,
+    /// Its head, epoch and validators at that time.
+    pub(super) height: Height,
+    pub(super) epoch: Epoch,
+    pub(super) validators: Vec<PublicKey>,
+    pub(super) shown_head: Option<ShownHead>,
+    /// Whether the chain was restarted since the operator last saw it take transactions.
+    pub(super) is_newly_restarted: bool,
     /// Below this block, the sources of its last restore had nothing that could return.
     pub(super) floor: Height,
     /// The restores whose outcome has not been seen yet.
@@ -29,8 +54,10 @@ pub(super) struct Site {
     /// The backups and disks that restores in this home were given.
     pub(super) known_sources: Vec<String>,
     pub(super) last_restore: Option<Request>,
-    /// The nodes that are started by hand.
+    /// The nodes in service that are started by hand.
     pub(super) machines: Vec<Machine>,
+    pub(super) old_machines: Vec<OldMachine>,
+    pub(super) authority: Authority,
 }
 
 impl Site {
@@ -38,13 +65,36 @@ impl Site {
         Self {
             host,
             line: TimelineAncestry::default(),
+            height: Height(0),
+            epoch: Epoch(0),
+            validators: Vec::new(),
+            shown_head: None,
+            is_newly_restarted: false,
             floor: Height(0),
             consents: Vec::new(),
             newest_base: None,
             known_sources: Vec::new(),
             last_restore: None,
             machines: Vec::new(),
+            old_machines: Vec::new(),
+            authority: Authority {
+                key: "authority.key".to_owned(),
+                appointment: None,
+            },
         }
+    }
+
+    /// Returns the healthy nodes that vote, as the registry lists them.
+    pub(super) async fn voters(&self) -> Vec<NodeStatus> {
+        let status = self.host.shell.status().await.into_iter();
+        let nodes = status.flat_map(|status| status.nodes.into_values());
+        Vec::from_iter(nodes.filter(|node| node.is_voting && node.is_healthy))
+    }
+
+    /// Returns the index of the machine that runs a node.
+    pub(super) fn machine_of(&self, node: &NodeStatus) -> Option<usize> {
+        let mut machines = self.machines.iter();
+        machines.position(|machine| machine.identity.public_key.peer_id() == node.peer_id)
     }
 
     /// Notes that the home is gone, with all that it knew.
@@ -134,8 +184,18 @@ impl World {
         self.site.host.path(ARCHIVE).exists()
     }
 
-    /// Returns a path that starts with `stem`, and has not been used.
-    pub(super) fn unused_path(&mut self, stem: &str) -> String {
+    /// Returns the archive, which may be damaged, and the newest backup that is not.
+    pub(super) fn best_sources(&self) -> Vec<String> {
+        let backups = self.existing_backups();
+        let intact = backups.iter().rfind(|backup| !backup.is_damaged);
+        let archive = self.has_archive().then(|| ARCHIVE.to_owned());
+
+        let backup = intact.map(|backup| backup.path.clone());
+        archive.into_iter().chain(backup).collect()
+    }
+
+    /// Returns a name or path that starts with `stem`, and has not been used.
+    pub(super) fn unused_name(&mut self, stem: &str) -> String {
         self.names_given += 1;
         format!("{stem}{}", self.names_given)
     }

@@ -1,0 +1,102 @@
+//! Steps with a second site, which shares only the archive with the first.
+
+use std::time::{Duration, Instant};
+
+use axolotl_tests::{Dice, wait};
+
+use super::{
+    deployment::NODE_SETTINGS,
+    laws::Law,
+    oracle,
+    request::{Mode, Request},
+    restores, storage,
+    world::{ARCHIVE, World},
+};
+
+/// Time for a site to notice that the archive has a later timeline.
+const OLD_COPY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Restores the archive at a site that wrongly takes the first for lost. Only the growing archive
+/// can show the command otherwise.
+pub(super) async fn restore_beside(world: &mut World) -> anyhow::Result<()> {
+    if !archives_transfer(world).await? {
+        return Ok(());
+    }
+
+    let second = world.second_site()?;
+    second.host.note("on a host that cannot reach the first");
+    let request = Request::plain(Some(ARCHIVE.to_owned())).with_mode(Mode::NoStart);
+    let outcome = second.host.attempt_isolated(&request.to_string()).await?;
+
+    if outcome.succeeded && archives_transfer(world).await? {
+        let evidence = "a second site is restored, while the first archives its receipts";
+        return Err(Law::OneBranch.broken(evidence));
+    }
+    Ok(())
+}
+
+/// Returns whether a transfer gets its receipt, and reaches the archive.
+async fn archives_transfer(world: &mut World) -> anyhow::Result<bool> {
+    Ok(oracle::transfer(world, 1).await? && storage::await_archive(world).await)
+}
+
+/// Restores the archive at a second site. Then the first one boots, and its operator disowns the
+/// timeline of the second, which may still run. One of the two sites is left afterwards.
+pub(super) async fn disown(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
+    storage::await_archive(world).await;
+    world.site.host.cut_power().await?;
+
+    let first = world.switch_to(world.second_site()?);
+    let old_timeline = world.site.line.current();
+    restores::run_to_end(world, &Request::plain(Some(ARCHIVE.to_owned())), dice).await?;
+    let is_restored = oracle::transfer(world, 3).await?;
+    storage::await_archive(world).await;
+    oracle::check(world).await?;
+
+    let timeline = world.site.line.current();
+    let keeps_running = is_restored && timeline != old_timeline && !dice.one_in(3);
+    if !keeps_running {
+        world.site.host.cut_power().await?;
+    }
+
+    let mut second = world.switch_to(first);
+    boot_old_copy(world).await?;
+    let line = format!(
+        "backup disown --timeline {} --accept-data-loss",
+        timeline.first_epoch
+    );
+    let is_disowned = world.site.host.attempt(&line).await?.succeeded;
+    if !keeps_running {
+        return Ok(());
+    }
+
+    let mut first = world.switch_to(second);
+    oracle::transfer(world, 2).await?;
+    oracle::await_history(world).await?;
+    oracle::check(world).await?;
+    if is_disowned {
+        second = world.switch_to(first);
+        second.host.cut_power().await
+    } else {
+        first.host.cut_power().await
+    }
+}
+
+/// Starts a site whose chain was continued elsewhere, and waits until its registry says so.
+async fn boot_old_copy(world: &World) -> anyhow::Result<()> {
+    let host = &world.site.host;
+    let backup = world.deployment.backup_variables();
+    host.attempt(&format!(
+        "{backup} {NODE_SETTINGS} up --detach --silent --timeout 4s"
+    ))
+    .await?;
+
+    let started = Instant::now();
+    while started.elapsed() < OLD_COPY_TIMEOUT
+        && let Ok(status) = host.shell.status().await
+        && status.warnings.iter().all(|one| one.code != "old_copy")
+    {
+        wait::span(Duration::from_millis(500)).await;
+    }
+    Ok(())
+}

@@ -1,0 +1,133 @@
+//! Ends a run by founding a successor: a new chain that continues the state and the heights.
+
+use anyhow::{Context, ensure};
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
+use axolotl_common::registry_api::NodeSelfStatus;
+use axolotl_tests::{Acknowledged, Dice, checks, cluster::START, load, processes::Signal, wait};
+use serde_json::json;
+
+use super::{
+    super::kill_all_but,
+    by_hand,
+    deployment::{FAST_BACKFILL, Launcher, NODE_SETTINGS},
+    laws::Law,
+    oracle,
+    world::World,
+};
+
+const TEMPLATE: &str = "offsite/successor.json";
+const HISTORY: &str = "offsite/history";
+
+/// Freezes the chain beside a spare or observer, and continues it from that node on another host.
+pub(super) async fn found(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
+    world.site.host.note("LAST STEP: a successor is founded");
+    let Some(index) = freeze(world).await? else {
+        world.site.host.note("no node has all blocks");
+        return Ok(());
+    };
+
+    let outcome = Box::pin(follow_manual(world, index, dice)).await;
+    outcome.map_err(|error| Law::ManualWorks.broken(&format!("{error:#}")))
+}
+
+/// Starts the old node, and stops all else. Returns its index, unless it fails to catch up.
+async fn freeze(world: &mut World) -> anyhow::Result<Option<usize>> {
+    let index = match world.deployment.launcher {
+        Launcher::Owners => by_hand::add_machine(world, Some(1), NODE_SETTINGS).await?,
+        _ => by_hand::add_machine(world, None, &format!("ROLE=observer {NODE_SETTINGS}")).await?,
+    };
+    by_hand::admit(world, index, FAST_BACKFILL).await?;
+    if !oracle::transfer(world, 1).await? {
+        return Ok(None);
+    }
+
+    let site = &world.site;
+    let old_node = &site.machines[index];
+    let has_head = by_hand::reports(&site.host, old_node, |node| {
+        node.is_healthy && node.height >= site.height
+    });
+    if !has_head.await {
+        return Ok(None);
+    }
+
+    // An import executes all blocks, and the chain itself may lack its first ones.
+    let backfilled = wait::until("the old blocks", START / 3, async || {
+        ensure!(has_all_blocks(&old_node.client).await?);
+        Ok(())
+    });
+    if let Err(error) = backfilled.await {
+        site.host.note(&error.to_string());
+        return Ok(None);
+    }
+
+    let peer_id = old_node.identity.public_key.peer_id();
+    let mut spared = Vec::from_iter(site.host.shell.status().await?.nodes.into_values());
+    spared.retain(|node| node.peer_id == peer_id);
+    let note = format!("every process but ${} is killed", old_node.name);
+    site.host.note(&note);
+    kill_all_but(&site.host.shell, &spared).await?;
+    Ok(Some(index))
+}
+
+async fn has_all_blocks(node: &JsonRpcClient) -> anyhow::Result<bool> {
+    let status: NodeSelfStatus = node.get("axolotl_status", json!([])).await?;
+    let origin = status.genesis_height;
+    Ok(origin.is_history_complete(status.oldest_block))
+}
+
+async fn follow_manual(world: &mut World, index: usize, dice: &mut Dice) -> anyhow::Result<()> {
+    let host = &mut world.site.host;
+    let old_node = &world.site.machines[index];
+    let sender = SigningAccount::dev(0).address();
+    let balance = old_node.client.balance(sender).await?;
+
+    let reads_node = !dice.one_in(4);
+    let source = if reads_node {
+        format!("--from-rpc {} --history {HISTORY}", old_node.client.url())
+    } else {
+        let disk = &old_node.disk;
+        host.end(&old_node.name, Signal::TERM).await?;
+        let dump = format!("snapshot dump --data-dir {disk} state.jsonl");
+        host.require(&dump).await?;
+        "--state state.jsonl --keep-heights".to_owned()
+    };
+    let import = format!("genesis import genesis.json {source} --out {TEMPLATE}");
+    host.require(&import).await?;
+    host.cut_power().await?;
+
+    let old_site = world.switch_to(world.second_site()?);
+    let (history, receipts) = if reads_node {
+        let receipts = world.ledger.receipts_on(&old_site.line);
+        (format!("HISTORY_URL={HISTORY}"), receipts)
+    } else {
+        (String::new(), Vec::new())
+    };
+    let host = &world.site.host;
+    let up = format!("{history} up --detach --silent --nodes 1 --genesis {TEMPLATE}");
+    host.require(&up).await?;
+
+    let gateway = &host.gateway;
+    let origin = checks::origin(gateway).await?;
+    ensure!(origin > old_site.height.0, "it begins at block {origin}");
+    ensure!(
+        gateway.balance(sender).await? == balance,
+        "the state differs"
+    );
+    load::transact(gateway, 0, START).await?;
+    check_old_receipts(gateway, &receipts).await
+}
+
+async fn check_old_receipts(
+    gateway: &JsonRpcClient,
+    receipts: &[Acknowledged],
+) -> anyhow::Result<()> {
+    for receipt in receipts {
+        let found = gateway.receipt(receipt.hash).await?;
+        let found = found.with_context(|| format!("{receipt:?} is null"))?;
+        ensure!(
+            found.block_hash == receipt.block_hash,
+            "{receipt:?} has moved"
+        );
+    }
+    Ok(())
+}
