@@ -115,6 +115,25 @@ impl EpochHistory<'_> {
         }))
     }
 
+    /// Returns the records that are stored with the epoch blocks and above the head, oldest first.
+    /// A record may appear twice.
+    ///
+    /// # Errors
+    /// When a block cannot be read.
+    pub fn records(&self) -> Result<Vec<SignedRecord>, StorageError> {
+        let head = self.chain.head().height();
+
+        let mut records = Vec::new();
+        for height in self.epoch_blocks_below(head.next())? {
+            records.extend(self.records_and_timestamp_of(height)?.0);
+        }
+
+        let store = self.chain.shared.recovery_record_store.lock();
+        let above_head = store.at_base(head, usize::MAX)?;
+        records.extend(above_head.into_iter().map(Arc::unwrap_or_clone));
+        Ok(records)
+    }
+
     /// Returns the certificate of the last block of an epoch that has ended, if this node has it.
     pub fn last_certificate(&self, epoch: Epoch) -> Option<CommitCertificate> {
         let height = self.successor(epoch).ok()??.last_height_before_epoch;

@@ -145,6 +145,10 @@ axolotl_common::mutants! {
     LaterArchiveIgnored,
     /// Validators of an epoch that the store lacks are not sent the archive's last certificate.
     ArchivedHeadWithheld,
+    /// A validator that no record in the store names is not held after a restart of the chain.
+    UnknownKeyNotHeld,
+    /// A store that was built from a restart record alone never learns the earlier records.
+    PastNotLearned,
     /// The strict status check counts healthy nodes instead of seats.
     SeatsNotCounted,
     /// A node that was started by hand, and replaced because its votes did not arrive, gets no seat

@@ -1,7 +1,6 @@
-//! Makes a new store for an existing chain, from its genesis and its authority key.
+//! Makes the store for an existing chain, from its genesis, its authority key and its records.
 //!
-//! Adoption is for a registry whose store is lost, but whose authority key was backed up. The new
-//! store must be empty: all that it adopts is signed with that key, and no other data may be lost.
+//! This module reads and verifies those files. [`adoption_writes`] decides what the store gets.
 
 mod carry_over;
 
@@ -27,11 +26,8 @@ use axolotl_registry::{
 };
 use axolotl_registry_core::{
     AuthoritySigner,
-    stored::{StoreWrite, StoredEpochState, StoredGenesis},
-    types::{
-        node::NodeRecord,
-        recovery_state::{RecoveryBallotState, StoreProvenance},
-    },
+    kernel::membership::adoption::{SurvivingChain, adoption_writes},
+    stored::StoredGenesis,
 };
 use axolotl_service::user_file;
 use axolotl_storage::genesis_file::{GenesisSummary, is_large, read_genesis};
@@ -58,7 +54,8 @@ pub fn read_appointment(path: &Path) -> anyhow::Result<Option<Box<Appointment>>>
     }
 }
 
-/// The files that prove a key to be the chain's authority. The key in the genesis needs no proof.
+/// The files with the chain's records, and with the proof that a key is the chain's authority. The
+/// key in the genesis needs no proof.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AuthorityProofFiles<'a> {
     /// The appointment. If owners made it, the file also contains the chain's epoch records.
@@ -70,14 +67,19 @@ pub struct AuthorityProofFiles<'a> {
 }
 
 impl AuthorityProofFiles<'_> {
-    /// Returns the verified epoch records since the genesis, or an empty list if no file has any.
-    ///
-    /// # Errors
-    /// When a file cannot be read, or a record does not follow the one before it.
-    pub fn records(&self, document: &GenesisDocument) -> anyhow::Result<Vec<SignedRecord>> {
+    /// Returns the records in these files, oldest first. The last one is verified.
+    fn records(&self, document: &GenesisDocument) -> anyhow::Result<Vec<SignedRecord>> {
+        if let Some(restart_file) = self.restart_record_file {
+            // The earlier records need no check: only those that the restart's hashes lead to count.
+            let earlier = self.epoch_records_file.map(read_json).transpose()?;
+            let mut records: Vec<SignedRecord> = earlier.unwrap_or_default();
+            records.push(read_restart(document, restart_file)?);
+            return Ok(records);
+        }
+
         let (file, records) = match (self.epoch_records_file, self.appointment_file) {
             (Some(file), _) => (file, read_json(file)?),
-            (None, Some(file)) if self.restart_record_file.is_none() && file.exists() => (
+            (None, Some(file)) if file.exists() => (
                 file,
                 read_json::<AppointmentFile>(file)
                     .context("expected the file that `appoint` wrote")?
@@ -96,15 +98,29 @@ impl AuthorityProofFiles<'_> {
         }
         Ok(records)
     }
+}
 
-    /// Returns the newest epoch record in these files, or else the record of the first epoch.
-    fn newest_record(&self, document: &GenesisDocument) -> anyhow::Result<EpochRecord> {
-        let newest = match self.restart_record_file {
-            Some(file) => Some(read_json(file)?),
-            None => self.records(document)?.pop(),
-        };
-        Ok(newest.map_or_else(|| document.first_epoch_record(), |signed| signed.record))
-    }
+/// Reads a restart record, and checks that it is signed and approved.
+fn read_restart(document: &GenesisDocument, file: &Path) -> anyhow::Result<SignedRecord> {
+    let name = || file.display().to_string();
+    let signed: SignedRecord = read_json(file)?;
+    ensure!(
+        signed.record.kind == RecordKind::Restart,
+        "{}: it contains a different record; specify the file that `axolotl snapshot restart sign` wrote",
+        name()
+    );
+
+    let chain = document.chain();
+    let authorities = document.axolotl().authorities();
+    ensure!(
+        authorities
+            .signer(&chain, signed.record.ownership.as_deref(), &signed)
+            .is_some(),
+        "{}: the authority of the chain did not sign it",
+        name()
+    );
+    check_restart(&chain, &authorities, &signed).with_context(name)?;
+    Ok(signed)
 }
 
 fn read_json<T: DeserializeOwned>(file: &Path) -> anyhow::Result<T> {
@@ -255,161 +271,75 @@ fn adopt_with_signer(
         }
     };
 
-    let newest = credentials.newest_record(&document)?;
+    let records = credentials.records(&document)?;
+    let first_record = document.first_epoch_record();
+    let newest = records.last().map_or(&first_record, |last| &last.record);
     let appointment = credentials
         .appointment_file
         .map(read_appointment)
         .transpose()?
         .flatten();
-    check_authority(key, &document, &newest, appointment.as_deref(), genesis)?;
+    check_authority(key, &document, newest, appointment.as_deref(), genesis)?;
 
-    // Refuse a store of another chain or key. If the store has this chain, the call is a repeat.
+    // Refuse a store of another chain or key. A store of this chain only gains the newer records.
     set_aside_unused(data_dir, key)?;
     let mut store = Store::open(&store::directory(data_dir))?;
-    if let Some(stored) = store.load()?.genesis {
-        let stored = stored.read()?;
+    let stored = store.load()?;
+    if let Some(stored_genesis) = &stored.genesis {
+        let stored_hash = stored_genesis.read()?.hash();
         ensure!(
-            stored.hash() == document.hash(),
-            "the store in {} belongs to another chain (genesis {}); choose an empty directory",
-            data_dir.display(),
-            stored.hash()
+            stored_hash == document.hash(),
+            "the store in {} belongs to another chain (genesis {stored_hash}); choose an empty directory",
+            data_dir.display()
         );
-        return Ok(document);
-    }
-    ensure!(
-        store.authority()?.is_none_or(|known| known == key),
-        "the store in {} belongs to another authority key; choose an empty directory",
-        data_dir.display()
-    );
+    } else {
+        ensure!(
+            stored.authority_key.is_none_or(|known| known == key),
+            "the store in {} belongs to another authority key; choose an empty directory",
+            data_dir.display()
+        );
 
-    if let AuthoritySigner::Key(key) = signer {
-        save_key(key)?;
-    }
-    if let Some(appointment) = &appointment {
-        let text = serde_json::to_vec_pretty(appointment)?;
-        replace(&appointment_path(data_dir), 0o644, &text)?;
-    }
-    if store.authority()?.is_none() {
-        store.write(&StoreWrite::Authority(key))?;
+        // Write the files before the store gets its genesis: a repeated call then skips them.
+        if let AuthoritySigner::Key(key) = signer {
+            save_key(key)?;
+        }
+        if let Some(appointment) = &appointment {
+            let text = serde_json::to_vec_pretty(appointment)?;
+            replace(&appointment_path(data_dir), 0o644, &text)?;
+        }
+        if let Some(head) = &large_genesis {
+            copy_text(genesis, &data_dir.join(GENESIS_FILE))?;
+            ensure!(
+                head.is_file_unchanged(genesis)?,
+                "{}: it changed while it was read; repeat the command when it is complete",
+                genesis.display()
+            );
+        }
+        if let Some(summary) = &summary {
+            write_atomic(&data_dir.join(SUMMARY_FILE), &serde_json::to_vec(summary)?)?;
+        }
     }
 
-    let members = &document.axolotl().validators;
-    let records: Vec<NodeRecord> = members
-        .iter()
-        .zip(1..)
-        .map(|(member, node_number)| NodeRecord::of_member(member, node_number))
-        .collect();
-    store.write(&StoreWrite::Nodes(records))?;
-    store.write(&StoreWrite::BallotState(RecoveryBallotState {
-        store_provenance: StoreProvenance::Adopted,
-        ..RecoveryBallotState::default()
-    }))?;
-
-    let record = document.first_epoch_record();
     let form = SignatureForm::short_if(document.axolotl().authority_signs_short_form);
-    let signature = signer.sign(&record.signable(&document.chain()).bytes(form));
-    let record = SignedRecord {
-        authority_appointment: appointment,
-        ..record.with_signature(signature)
+    let signature = signer.sign(&first_record.signable(&document.chain()).bytes(form));
+    let surviving = SurvivingChain {
+        chain: document.chain(),
+        authority_key: key,
+        genesis: StoredGenesis {
+            document: document.value().clone(),
+            full_document_hash: (!document.has_alloc()).then(|| document.hash()),
+            genesis_epoch_record: SignedRecord {
+                authority_appointment: appointment,
+                ..first_record.with_signature(signature)
+            },
+        },
+        records,
     };
 
-    if let Some(head) = &large_genesis {
-        copy_text(genesis, &data_dir.join(GENESIS_FILE))?;
-        ensure!(
-            head.is_file_unchanged(genesis)?,
-            "{}: it changed while it was read; repeat the command when it is complete",
-            genesis.display()
-        );
+    for write in adoption_writes(&stored, surviving) {
+        store.write(&write)?;
     }
-    if let Some(summary) = &summary {
-        write_atomic(&data_dir.join(SUMMARY_FILE), &serde_json::to_vec(summary)?)?;
-    }
-
-    // Write the genesis last, because a repeated call takes it to mean that adoption is complete.
-    store.write(&StoreWrite::Genesis(Box::new(StoredGenesis {
-        document: document.value().clone(),
-        full_document_hash: (!document.has_alloc()).then(|| document.hash()),
-        genesis_epoch_record: record,
-    })))?;
     Ok(document)
-}
-
-/// Applies the restart record in `file` to the store of an adopted chain. The record's validators
-/// replace those of the genesis. Repeating the call changes nothing.
-///
-/// # Errors
-/// When the file holds another kind of record, or a restart record that is not authorised.
-pub fn adopt_restart(
-    data_dir: &Path,
-    document: &GenesisDocument,
-    file: &Path,
-) -> anyhow::Result<()> {
-    let name = || file.display().to_string();
-    let signed: SignedRecord = read_json(file)?;
-    ensure!(
-        signed.record.kind == RecordKind::Restart,
-        "{}: it contains a different record; specify the file that `axolotl snapshot restart sign` wrote",
-        name()
-    );
-
-    let chain = document.chain();
-    let authorities = document.axolotl().authorities();
-    ensure!(
-        authorities
-            .signer(&chain, signed.record.ownership.as_deref(), &signed)
-            .is_some(),
-        "{}: the authority of the chain did not sign it",
-        name()
-    );
-    check_restart(&chain, &authorities, &signed).with_context(name)?;
-
-    let mut store = Store::open(&store::directory(data_dir))?;
-    let number = signed.record.number;
-    if store.load()?.epoch_state.epoch_in_force >= number {
-        return Ok(());
-    }
-
-    for lost in &document.axolotl().validators {
-        store.write(&StoreWrite::ForgetNode {
-            managed_node_label: lost.node_id.clone(),
-            node: Some(lost.node_id.clone()),
-        })?;
-    }
-    let members = signed.record.members.iter().zip(1..);
-    let records = members.map(|(member, node_number)| NodeRecord::of_member(member, node_number));
-    store.write(&StoreWrite::Nodes(records.collect()))?;
-
-    store.write(&StoreWrite::LearnedRecord {
-        signed: Box::new(signed),
-        epoch: StoredEpochState {
-            epoch_in_force: number,
-            pending_epoch: None,
-        },
-    })?;
-    Ok(())
-}
-
-/// Advances the store of an adopted chain to the newest of [these records](AuthorityProofFiles::epoch_records_file).
-/// Repeating the call changes nothing.
-///
-/// # Errors
-/// When the store cannot be written.
-pub fn adopt_records(data_dir: &Path, records: Vec<SignedRecord>) -> anyhow::Result<()> {
-    let mut store = Store::open(&store::directory(data_dir))?;
-    let stored_epoch = store.load()?.epoch_state.epoch_in_force;
-
-    for signed in records
-        .into_iter()
-        .filter(|signed| signed.record.number > stored_epoch)
-    {
-        let epoch = StoredEpochState {
-            epoch_in_force: signed.record.number,
-            pending_epoch: None,
-        };
-        let signed = Box::new(signed);
-        store.write(&StoreWrite::LearnedRecord { signed, epoch })?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -419,6 +349,8 @@ mod tests {
         genesis::{AxolotlGenesis, dev_genesis},
         recovery::restart_record,
     };
+
+    use axolotl_registry_core::stored::StoreWrite;
 
     use super::*;
 
@@ -439,21 +371,19 @@ mod tests {
         document.hash()
     }
 
+    /// Adopts the chain of the files in `dir`, into its directory `data`.
+    fn adopt_in(dir: &Path, proofs: AuthorityProofFiles<'_>) -> anyhow::Result<GenesisDocument> {
+        let data = dir.join("data");
+        let (copy, genesis) = (data.join("authority_key"), dir.join("genesis.json"));
+        adopt(&data, &copy, &genesis, &dir.join("key"), proofs, None)
+    }
+
     /// The data directory of a registry that has adopted a chain, and the genesis of that.
     fn adopted(dir: &Path, authority: &KeyPair) -> (PathBuf, GenesisDocument) {
         files(dir, authority);
-        let (data, key) = (dir.join("data"), dir.join("key"));
-        write_key(&key, authority, None).unwrap();
-        let (copy, genesis) = (data.join("authority_key"), dir.join("genesis.json"));
-        let document = adopt(
-            &data,
-            &copy,
-            &genesis,
-            &key,
-            AuthorityProofFiles::default(),
-            None,
-        );
-        (data, document.unwrap())
+        write_key(&dir.join("key"), authority, None).unwrap();
+        let document = adopt_in(dir, AuthorityProofFiles::default());
+        (dir.join("data"), document.unwrap())
     }
 
     #[test]
@@ -545,14 +475,11 @@ mod tests {
         let adopt = |records: &[SignedRecord]| {
             fs::write(path("records.json"), serde_json::to_vec(records).unwrap()).unwrap();
             let file = path("records.json");
-            adopt_records(
-                &data,
-                AuthorityProofFiles {
-                    epoch_records_file: Some(&file),
-                    ..AuthorityProofFiles::default()
-                }
-                .records(&document)?,
-            )
+            let proofs = AuthorityProofFiles {
+                epoch_records_file: Some(&file),
+                ..AuthorityProofFiles::default()
+            };
+            adopt_in(dir.path(), proofs)
         };
         assert!(adopt(&records[1..]).is_err(), "one is missing");
         for _ in 0..2 {
@@ -586,12 +513,18 @@ mod tests {
             let signed = record.clone().sign(&chain, key);
             fs::write(path("restart.json"), serde_json::to_vec(&signed).unwrap()).unwrap();
         };
+        let file = path("restart.json");
+        let proofs = AuthorityProofFiles {
+            restart_record_file: Some(&file),
+            ..AuthorityProofFiles::default()
+        };
+
         write(&KeyPair::from_seed(&[8; 32]));
-        let refused = adopt_restart(&data, &document, &path("restart.json"));
+        let refused = adopt_in(dir.path(), proofs);
         assert!(refused.is_err());
         write(&authority);
         for _ in 0..2 {
-            adopt_restart(&data, &document, &path("restart.json")).unwrap();
+            adopt_in(dir.path(), proofs).unwrap();
         }
         let stored = Store::open(&store::directory(&data))
             .unwrap()

@@ -392,6 +392,7 @@ impl From<CallRefusal> for ApiError {
             | CallRefusal::ParamsRefused { .. }
             | CallRefusal::ProposalOpen { .. }
             | CallRefusal::Maintenance(_)
+            | CallRefusal::PastUnknown
             | CallRefusal::ValidatorsChange => (StatusCode::CONFLICT, UNTYPED),
             CallRefusal::Recovery(RecoveryRefusal::NotExactlyOneDecision) => {
                 (StatusCode::UNPROCESSABLE_ENTITY, UNTYPED)

@@ -46,12 +46,13 @@ pub(super) async fn register(
 ///
 /// Signed by a key that has or had a seat, even if it is barred; the timestamp is not checked. A
 /// node asks whenever its registration or heartbeat is refused, and verifies the proofs itself.
+/// Any other key gets only the order not to vote, if its epoch is below a restart or the archive.
 #[utoipa::path(
     post, path = "/frontier", tag = "nodes", request_body = FrontierRequest,
     responses(
         (status = 200, body = FrontierResponse),
         (status = 401, body = Problem, description = "unsigned, or an invalid signature"),
-        (status = 404, body = Problem, description = "the key has never had a seat"),
+        (status = 404, body = Problem, description = "the key is in no record, and its epoch may continue"),
         (status = 429, body = Problem, description = "rate limit exceeded for this key"),
     )
 )]

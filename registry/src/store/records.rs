@@ -73,7 +73,7 @@ pub(super) fn key(number: Epoch) -> [u8; 8] {
 /// Adds a record to a batch. `in_force` is the epoch in force once the batch is written.
 pub(super) fn put(batch: &mut StoreWriteBatch, signed: &SignedRecord, in_force: Epoch) {
     let number = signed.record.number;
-    let is_hidden = signed.record.enables_motions() && number != in_force;
+    let is_hidden = signed.record.enables_motions() && number > in_force;
     batch.put(
         StoreTable::Records,
         key(number),

@@ -138,6 +138,7 @@ pub(crate) fn refusals() -> Vec<Notice> {
             change: "remove owner acme; unseat node4".to_owned(),
         },
         CallRefusal::ValidatorsChange,
+        CallRefusal::PastUnknown,
         CallRefusal::TooMany,
     ])
 }

@@ -256,9 +256,10 @@ fn describe_pending_record(status: &StatusResponse) -> String {
 
 /// Returns the parameters in a status.
 pub(crate) fn params_of(status: &StatusResponse) -> anyhow::Result<&ParamsStatus> {
-    status.params.as_deref().context(
-        "the genesis is not formed yet, or the registry runs a release without parameter changes",
-    )
+    status
+        .params
+        .as_deref()
+        .context("the registry does not know the parameters yet; retry once the validators run")
 }
 
 /// Describes the parameters.

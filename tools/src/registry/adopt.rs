@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::bail;
 use axolotl_registry_server::{
-    adopt::{AuthorityProofFiles, adopt, adopt_records, adopt_restart, adopt_with_external_signer},
+    adopt::{AuthorityProofFiles, adopt, adopt_with_external_signer},
     config::SigningArgs,
 };
 use axolotl_service::password;
@@ -28,12 +28,7 @@ pub struct AdoptArgs {
     pub restart_record_file: Option<PathBuf>,
     /// Epoch records from `axolotl snapshot verify --records`. Without them, the registry learns each epoch from those
     /// of its validators that are still running.
-    #[arg(
-        id = "records",
-        value_name = "RECORDS",
-        long = "records",
-        conflicts_with = "restart"
-    )]
+    #[arg(id = "records", value_name = "RECORDS", long = "records")]
     pub epoch_records_file: Option<PathBuf>,
     /// Registry data directory: empty, or created with this authority key and not used for another chain.
     #[arg(long, env = "DATA_DIR", default_value = "registry-data")]
@@ -86,11 +81,6 @@ pub(super) fn run(args: &AdoptArgs) -> anyhow::Result<String> {
         )?,
         (None, None) => bail!("specify the authority key with --authority-key"),
     };
-
-    if let Some(restart) = &args.restart_record_file {
-        adopt_restart(&args.data_dir, &document, restart)?;
-    }
-    adopt_records(data_dir, credentials.records(&document)?)?;
 
     Ok(format!(
         "{} now holds a store for chain {} (genesis {}); start it with `axolotl registry serve`\n",

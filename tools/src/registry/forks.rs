@@ -48,7 +48,9 @@ pub(super) async fn run(args: &ForksArgs, sources: &SettingSources) -> anyhow::R
 /// Describes the fork in force, and the next activation if there is one.
 async fn describe_forks(registry: &RegistryClient) -> anyhow::Result<String> {
     let status = registry.status().await?;
-    let forks = status.forks.context("the genesis is not formed yet")?;
+    let forks = status
+        .forks
+        .context("the registry does not know the forks yet; retry once the validators run")?;
 
     let mut text = format!("the chain follows {}\n", forks.fork_before_next_activation);
     if let Some(next) = forks.next_activation {

@@ -14,9 +14,7 @@ use axolotl_common::{
 use axolotl_files::{copy_text, create_private_dir, remove_if_exists, sync_dir, write_atomic};
 use axolotl_ledger::ChainSpec;
 use axolotl_registry::signing::AuthorityKeyLocation;
-use axolotl_registry_server::adopt::{
-    AuthorityProofFiles, adopt, adopt_restart, adopt_with_external_signer,
-};
+use axolotl_registry_server::adopt::{AuthorityProofFiles, adopt, adopt_with_external_signer};
 use axolotl_settings::Role;
 use axolotl_storage::genesis_file::GenesisHead;
 use serde::Serialize;
@@ -196,7 +194,8 @@ impl NewSite<'_> {
     /// Creates the registry's store, and puts the record into force on the validators. Repeating
     /// the call is harmless.
     fn activate(&self, signed: &SignedRecord) -> anyhow::Result<()> {
-        self.create_registry().context("creating the registry")?;
+        self.create_registry(signed)
+            .context("creating the registry")?;
         for validator in &signed.record.members {
             restart::activate(
                 &self.staging.node_dir(&validator.node_id),
@@ -207,12 +206,23 @@ impl NewSite<'_> {
         Ok(())
     }
 
-    /// Creates the registry's store from the genesis, the authority key and the restart record.
-    fn create_registry(&self) -> anyhow::Result<()> {
+    /// Creates the registry's store from the genesis, the authority key and the chain's records.
+    fn create_registry(&self, restart: &SignedRecord) -> anyhow::Result<()> {
         let signer = self.signer;
         let data_dir = self.staging.registry_dir();
         let record_file = self.staging.record_path();
         create_private_dir(&data_dir)?;
+
+        // Without the earlier records, the registry would not know the old validators, the forks
+        // and the parameters until the new validators run.
+        let validator = restart.record.members.first().context("no validators")?;
+        let validator_dir = self.staging.node_dir(&validator.node_id);
+        let chain = restart::read_chain(&validator_dir, &node_password(self.startup))?;
+        let records_file = self.staging.path().join("records.json");
+        write_atomic(
+            &records_file,
+            &serde_json::to_vec(&chain.epochs().records()?)?,
+        )?;
 
         let appointment_file = self.staging.path().join("appointment.json");
         if let Some(appointment) = &signer.appointment {
@@ -223,7 +233,7 @@ impl NewSite<'_> {
                 .appointment
                 .as_ref()
                 .map(|_| appointment_file.as_path()),
-            epoch_records_file: None,
+            epoch_records_file: Some(&records_file),
             restart_record_file: Some(&record_file),
         };
 
@@ -233,7 +243,7 @@ impl NewSite<'_> {
             .startup
             .role_settings
             .text(Role::Registry, "AUTHORITY_PUBLIC_KEY");
-        let document = match (&signer.key, external_key) {
+        match (&signer.key, external_key) {
             (AuthorityKeyLocation::Outside(command), _) => adopt_with_external_signer(
                 &data_dir,
                 self.genesis_file,
@@ -266,6 +276,7 @@ impl NewSite<'_> {
                 adopted?
             }
         };
-        adopt_restart(&data_dir, &document, &record_file)
+        remove_if_exists(&records_file)?;
+        Ok(())
     }
 }

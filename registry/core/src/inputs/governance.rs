@@ -82,6 +82,11 @@ impl GovernanceInputs<'_> {
             if !core.may_act(at.monotonic_now) {
                 return Err(CallRefusal::ValidatorsChange.into());
             }
+            // A proposal is checked against the forks and parameters, and shaped by them.
+            let chain = core.cluster.kernel.membership.chain();
+            if chain.is_some_and(|chain| chain.lacks_past()) {
+                return Err(CallRefusal::PastUnknown.into());
+            }
 
             let decision = sign(&mut GovernanceProposalHandler {
                 state: &mut core.cluster.kernel,

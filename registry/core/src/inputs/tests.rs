@@ -7,6 +7,7 @@ mod frontier;
 pub(crate) mod hand_started;
 mod late_calls;
 pub(crate) mod owners;
+mod restarts;
 mod signing;
 mod stops;
 

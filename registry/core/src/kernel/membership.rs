@@ -4,6 +4,7 @@
 //! until it is *in force*: a planned record once more of its members report its epoch than can be
 //! Byzantine, and a recovery's record once any member does. A record that expires is *void*.
 
+pub mod adoption;
 pub mod chain;
 pub mod conduct;
 pub mod disruption;
@@ -23,7 +24,7 @@ use axolotl_common::{
 use self::{
     chain::{NodeChainReport, PendingRecordOutcome, TrackedChain},
     proposals::TrackedGovernanceProposal,
-    succession::SuccessorRecordPoll,
+    succession::{AgreedRecord, SuccessorRecordPoll},
 };
 use crate::{
     Now,
@@ -141,6 +142,13 @@ impl Membership {
     pub fn has_named(&self, key: &PublicKey) -> bool {
         let chain = self.chain.as_ref();
         chain.is_some_and(|chain| chain.has_named(key))
+    }
+
+    /// Returns whether a key has had a seat that still vouches for it. A restart gives up the
+    /// earlier validators: their machines may be stolen, and the new store may lack their bars.
+    pub fn has_named_since_restart(&self, key: &PublicKey) -> bool {
+        let chain = self.chain.as_ref();
+        chain.is_some_and(|chain| chain.has_named_since_restart(key))
     }
 
     /// Returns whether a key has a seat in the epoch in force, or in a record that may take force.
@@ -388,8 +396,15 @@ impl Membership {
             .then_some(&chain.validators_in_force)
     }
 
-    /// Counts a validator's report of the record that succeeded its epoch. Once enough validators
-    /// agree, stores that record and puts it into force. Returns whether that happened.
+    /// Returns the epoch whose successor the store must learn next, if it lacks past records.
+    pub(crate) fn next_past_epoch_to_ask_for(&self) -> Option<Epoch> {
+        let epoch = self.successor_record_poll.past_learned_up_to;
+        self.chain.as_ref()?.lacks_past().then_some(epoch)
+    }
+
+    /// Counts a validator's report of the record that succeeded an epoch. Once enough validators
+    /// agree, stores that record, and puts it into force unless it is past. Returns whether they
+    /// agree.
     pub(crate) fn on_successor_reported(
         &mut self,
         key: PublicKey,
@@ -399,23 +414,49 @@ impl Membership {
         let Some(chain) = &mut self.chain else {
             return false;
         };
-        let Some(signed) = self.successor_record_poll.count_answer(chain, key, signed) else {
-            return false;
-        };
 
-        let in_force = signed.record.number;
-        tracing::warn!(epoch = %in_force, "the store was missing an epoch; learned it from the validators");
-        out.persist(StoreWrite::LearnedRecord {
-            signed: Box::new(signed.clone()),
-            epoch: StoredEpochState {
-                epoch_in_force: in_force,
-                pending_epoch: None,
-            },
-        });
-        chain.add(signed);
-        enter_and_announce(chain, in_force, out);
+        match self.successor_record_poll.count_answer(chain, key, signed) {
+            Some(AgreedRecord::Next(signed)) => learn_next_record(chain, signed, out),
+            Some(AgreedRecord::Past(signed)) => learn_past_record(chain, signed, out),
+            None => return false,
+        }
         true
     }
+}
+
+/// Stores a record that took force before the store's restart record.
+fn learn_past_record(chain: &mut TrackedChain, signed: SignedRecord, out: &mut EffectCollector) {
+    let pending = chain.pending_epoch_record.as_ref();
+    out.persist(StoreWrite::LearnedRecord {
+        signed: Box::new(signed.clone()),
+        epoch: StoredEpochState {
+            epoch_in_force: chain.validators_in_force.epoch(),
+            pending_epoch: pending.map(|pending| pending.record.number),
+        },
+    });
+    chain.add_to_past(signed);
+
+    if !chain.lacks_past() {
+        tracing::info!("learned the epochs before the chain's restart from the validators");
+        // The records may bar keys, which the nodes must learn.
+        out.push(Effect::NotifyStreams);
+        out.push(Effect::Replan);
+    }
+}
+
+/// Stores the record that succeeded the store's epoch, and puts it into force.
+fn learn_next_record(chain: &mut TrackedChain, signed: SignedRecord, out: &mut EffectCollector) {
+    let in_force = signed.record.number;
+    tracing::warn!(epoch = %in_force, "the store was missing an epoch; learned it from the validators");
+    out.persist(StoreWrite::LearnedRecord {
+        signed: Box::new(signed.clone()),
+        epoch: StoredEpochState {
+            epoch_in_force: in_force,
+            pending_epoch: None,
+        },
+    });
+    chain.add(signed);
+    enter_and_announce(chain, in_force, out);
 }
 
 /// Where a new record comes from.

@@ -303,6 +303,10 @@ impl RegisteredNodes {
         if is_recovery_directive(&directive) {
             queue.retain(|queued| !is_recovery_directive(queued));
         }
+        // Only the newest question counts. A long series of them must not displace other directives.
+        if matches!(directive, Directive::Successor { .. }) {
+            queue.retain(|queued| !matches!(queued, Directive::Successor { .. }));
+        }
         if queue.len() == MAX_DIRECTIVES {
             queue.pop_front();
         }

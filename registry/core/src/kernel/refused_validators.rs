@@ -14,7 +14,10 @@ use axolotl_common::{Epoch, NodeId, PublicKey};
 use crate::{
     Now,
     kernel::membership::Membership,
-    types::{call::VerifiedCaller, rate::TokenBucket},
+    types::{
+        call::VerifiedCaller,
+        rate::{TokenBucket, UNKNOWN_BURST, UNKNOWN_PER_SECOND},
+    },
 };
 
 /// How long a node counts as running after a refused call. It calls again after 30 s at most.
@@ -42,11 +45,22 @@ struct RefusedKey {
 }
 
 /// The present and former validators whose calls were refused.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(crate) struct RefusedValidators {
     /// Bounded by the keys that have had a seat: the callers of [`Self::note_refused`] pass no
     /// others.
     keys: BTreeMap<PublicKey, RefusedKey>,
+    /// The rate limit that all other keys share. Each of their requests may cost a signature.
+    unknown_keys_rate_limit: TokenBucket,
+}
+
+impl Default for RefusedValidators {
+    fn default() -> Self {
+        Self {
+            keys: BTreeMap::new(),
+            unknown_keys_rate_limit: TokenBucket::new(UNKNOWN_PER_SECOND, UNKNOWN_BURST),
+        }
+    }
 }
 
 impl RefusedValidators {
@@ -90,11 +104,14 @@ impl RefusedValidators {
         }
     }
 
-    /// Counts a request for the frontier, and returns whether the rate limit allows it. Each key
-    /// has its own limit, so that a stolen key cannot use up the requests of other validators.
+    /// Counts a request for the frontier, and returns whether the rate limit allows it. Each known
+    /// key has its own limit, so that a stolen key cannot use up the requests of other validators.
     pub(crate) fn allow_frontier_request(&mut self, now: Now, key: &PublicKey) -> bool {
-        let refused = self.keys.get_mut(key);
-        refused.is_some_and(|refused| refused.frontier_request_rate_limit.try_take(now))
+        let rate_limit = match self.keys.get_mut(key) {
+            Some(refused) => &mut refused.frontier_request_rate_limit,
+            None => &mut self.unknown_keys_rate_limit,
+        };
+        rate_limit.try_take(now)
     }
 
     /// Returns the former validators that are running, and believe that they still have a seat.

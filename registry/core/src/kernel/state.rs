@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use axolotl_common::{
-    CommitCertificate, Height, Member, NodeId, OldestRelease, ParamsSchedule, PublicKey, Zone,
+    CommitCertificate, Height, Member, NodeId, OldestRelease, PublicKey, Zone,
     genesis::GenesisError, registry_api::NodeState,
 };
 
@@ -204,35 +204,6 @@ impl KernelState {
         (!may_act).then_some(RegistryFenceReason::NoLease)
     }
 
-    /// Returns the parameters of the chain.
-    ///
-    /// They follow from the epoch records. If the store lacks older records, it prefers a schedule
-    /// that so many validators report that one of them must be honest.
-    pub(crate) fn params(&self, chain: &TrackedChain) -> ParamsSchedule {
-        if chain.has_records_since_genesis {
-            return chain.params;
-        }
-
-        let validators = &chain.validators_in_force;
-        let reported_schedules = validators
-            .members()
-            .iter()
-            .filter_map(|member| self.nodes.by_key(&member.public_key)?.last_heartbeat())
-            .filter(|heartbeat| heartbeat.epoch == validators.epoch())
-            .filter_map(|heartbeat| heartbeat.params.as_deref());
-
-        let max_byzantine = validators.rule().byzantine_faults(validators.len());
-        for schedule in reported_schedules.clone() {
-            let identical_reports = reported_schedules
-                .clone()
-                .filter(|other| *other == schedule);
-            if identical_reports.count() > max_byzantine {
-                return *schedule;
-            }
-        }
-        chain.params
-    }
-
     /// Returns the version of parameter records that a node must support to follow the chain, once
     /// every signed record is in force.
     pub(crate) fn params_version(&self, chain: &TrackedChain) -> u32 {
@@ -240,14 +211,6 @@ impl KernelState {
         let mut version = chain
             .highest_params_record_version
             .max(genesis_release.map_or(0, OldestRelease::params_version));
-
-        // Validators may report parameters that come from records which the store lacks.
-        let params = self.params(chain);
-        if params != chain.params {
-            version = version
-                .max(params.params_before_scheduled_change.version())
-                .max(params.newest().version());
-        }
 
         if let Some((_, pending_change)) = chain.waiting_params() {
             version = version.max(pending_change.version());
@@ -356,12 +319,12 @@ impl KernelState {
             return true;
         }
 
-        // Without owners, any node that ever had a seat is approved. With owners, a former seat is
+        // Without owners, a former seat counts as approval. With owners, a former seat is
         // not enough: the seat's owner may have left, or may have revoked the node.
         if self.membership.ownership().is_some() {
             self.membership.has_or_gets_seat(key)
         } else {
-            self.membership.has_named(key)
+            self.membership.has_named_since_restart(key)
         }
     }
 
@@ -451,7 +414,7 @@ impl KernelState {
     pub(crate) fn has_lost_admission(&self, record: &NodeRecord) -> bool {
         let has_lost_endorsement = record.admitted_by_endorsement
             && !self.is_endorsed(&record.as_member())
-            && !self.membership.has_named(&record.public_key);
+            && !self.membership.has_named_since_restart(&record.public_key);
         let is_removed = record.requested_departure == Some(DepartureKind::Delete);
         (has_lost_endorsement || is_removed) && !self.is_trusted(record)
     }

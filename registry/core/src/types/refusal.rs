@@ -413,6 +413,11 @@ pub enum CallRefusal {
         "a validator set change is in progress, or this registry is fenced; GET /status shows why, and when to retry"
     )]
     ValidatorsChange,
+    /// The store lacks the records from before the chain's restart.
+    #[error(
+        "the registry is still learning the chain's forks and parameters from its validators; retry once they run"
+    )]
+    PastUnknown,
     /// The caller has exceeded its rate limit.
     #[error("too many requests; retry in a second")]
     TooMany,

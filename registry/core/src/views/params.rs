@@ -7,12 +7,12 @@ use axolotl_common::{
     registry_api::{Notice, ParamsStatus, PendingParams},
 };
 
-use crate::kernel::{membership::chain::TrackedChain, state::KernelState};
+use crate::kernel::membership::chain::TrackedChain;
 
 /// Returns the parameters that apply to the block after `head`, with any scheduled or pending
 /// change.
-pub(super) fn params(state: &KernelState, chain: &TrackedChain, head: Height) -> ParamsStatus {
-    let schedule = state.params(chain).as_of(head.next());
+pub(super) fn params(chain: &TrackedChain, head: Height) -> ParamsStatus {
+    let schedule = chain.params.as_of(head.next());
 
     let pending = chain.waiting_params().map(|(record, change)| {
         let change = change.clone();

@@ -335,6 +335,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
     note_unreachable_validators(kernel, &mut nodes);
 
     let chain = kernel.membership.chain();
+    let chain_with_known_rules = chain.filter(|chain| !chain.lacks_past());
     let validators = chain.map(|chain| &chain.validators_in_force);
     let quorum = validators.map_or_else(
         || axolotl_common::QuorumRule::default().quorum(kernel.genesis_size()),
@@ -356,12 +357,12 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
         majority_of_min_nodes: kernel.rules.min_validators / 2 + 1,
         quorum,
         epoch: validators.map(|set| set.epoch()).unwrap_or_default(),
-        forks: chain.map(|chain| {
+        forks: chain_with_known_rules.map(|chain| {
             let next_height = kernel.head(now).next();
             let genesis_fork = Fork::of_genesis(&chain.genesis_document);
             chain.forks.as_of(next_height, genesis_fork)
         }),
-        params: chain.map(|chain| Box::new(params(kernel, chain, kernel.head(now)))),
+        params: chain_with_known_rules.map(|chain| Box::new(params(chain, kernel.head(now)))),
         genesis_height: kernel.membership.origin(),
         block_retention_floor: floor::shown(cluster),
         height: nodes

@@ -15,7 +15,7 @@ use axolotl_registry_core::{
 };
 
 /// Copies the audit trail, the number of observers, tokens, endorsements, revocations and bars from
-/// `old` into the store that [`adopt_restart`](super::adopt_restart) made. With `keeps_target`, it
+/// `old` into the store that [`adopt`](super::adopt) made. With `keeps_target`, it
 /// also copies the number of validators that an operator requested.
 ///
 /// The call can be repeated. Once a registry has run on the new store, the call changes nothing,

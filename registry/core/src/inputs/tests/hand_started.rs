@@ -56,6 +56,16 @@ impl<'a> Site<'a> {
         site
     }
 
+    /// Starts a registry on a store that has a chain, without any node.
+    pub(crate) fn resume(disk: &'a mut Disk) -> Self {
+        Self {
+            epoch: disk.stored.epoch_state.epoch_in_force.0,
+            life: Life::start(disk, 1).unwrap(),
+            running: BTreeMap::new(),
+            reports: BTreeMap::new(),
+        }
+    }
+
     pub(crate) fn core(&mut self) -> &mut RegistryCore {
         &mut self.life.core
     }
@@ -67,7 +77,7 @@ impl<'a> Site<'a> {
         self.life.input(input).unwrap()
     }
 
-    fn signed(&self, node: u8) -> VerifiedCaller {
+    pub(crate) fn signed(&self, node: u8) -> VerifiedCaller {
         VerifiedCaller {
             key: key(node).public(),
             request_counter: self.life.at.wall_ms,

@@ -169,7 +169,11 @@ impl EpochCertificates {
                     .or_default();
             }
         }
-        self.epoch_ends_examined_below = chain.validators_in_force.epoch();
+
+        // The epochs of a past that is still being learned must be examined later.
+        if !chain.lacks_past() {
+            self.epoch_ends_examined_below = chain.validators_in_force.epoch();
+        }
     }
 
     /// Makes `certificate` the highest one if it is valid and higher. Then stores the highest

@@ -46,8 +46,8 @@ pub(crate) fn review(state: &mut KernelState, out: &mut EffectCollector) {
 
     // The registry learns of blocks only from heartbeats. Its threshold must therefore allow for a
     // late heartbeat on top of the interval between empty blocks.
-    let empty_block_interval_ms = state
-        .params(chain)
+    let empty_block_interval_ms = chain
+        .params
         .as_of(head.next())
         .params_before_scheduled_change
         .empty_block_interval_ms;

@@ -233,7 +233,7 @@ impl GovernanceProposalHandler<'_> {
         let values = &mut request.new_values;
         if let Some(OldestRelease::V0_6) = values.oldest_allowed_release {
             let has_compact_genesis = chain.genesis_document.axolotl().uses_compact_storage;
-            let required = self.state.params(chain).newest().required_release();
+            let required = chain.params.newest().required_release();
             if let Some(release) = required.or(has_compact_genesis.then_some(OldestRelease::V0_6)) {
                 let fault = ParamsFault::OldestReleaseNotHigher(release);
                 return Err(CallRefusal::ParamsRefused { fault });
@@ -252,8 +252,7 @@ impl GovernanceProposalHandler<'_> {
             })
             .is_empty();
         if chain.is_governed()
-            && (do_validators_support_charter
-                || self.state.params(chain).newest().requires_account_roles)
+            && (do_validators_support_charter || chain.params.newest().requires_account_roles)
         {
             request.new_values.administrator_changes = request.new_values.administrator_changes();
         }
@@ -266,7 +265,7 @@ impl GovernanceProposalHandler<'_> {
     pub(crate) fn cancel_params(&mut self) -> Result<ClusterEvent, CallRefusal> {
         let chain = self.chain_ready_for_proposal()?;
         let head = self.state.head(self.out.input_time.monotonic_now);
-        let schedule = self.state.params(chain).as_of(head);
+        let schedule = chain.params.as_of(head);
 
         let has_proposed_params = matches!(
             self.change_to_withdraw(),

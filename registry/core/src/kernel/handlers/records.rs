@@ -20,6 +20,7 @@ use crate::{
         settings::CoreSettings,
         state::KernelState,
     },
+    mutant,
     types::{
         cluster_event::ClusterEvent,
         effect::{ClockReadings, Effect, EffectCollector},
@@ -136,10 +137,15 @@ impl EpochRecordHandler<'_> {
         }
     }
 
-    /// Asks the validators for the next epoch's record, if they are ahead of the store.
+    /// Asks the validators for the next epoch's record if they are ahead of the store, or else for
+    /// the next record of the past that the store lacks.
     fn request_missing_epoch(&mut self) {
         if fences::outdated_store(self.state, self.out.input_time.monotonic_now).is_some() {
             self.request_successor(None);
+        } else if let Some(epoch) = self.state.membership.next_past_epoch_to_ask_for()
+            && !mutant!(PastNotLearned)
+        {
+            self.request_successor(Some(epoch));
         }
     }
 
@@ -171,11 +177,11 @@ impl EpochRecordHandler<'_> {
         }
 
         // The store may be several epochs behind, so ask for the next one right away.
-        let has_taken_force = self
+        let is_learned = self
             .state
             .membership
             .on_successor_reported(sender, signed, self.out);
-        if has_taken_force {
+        if is_learned {
             self.request_missing_epoch();
         }
     }

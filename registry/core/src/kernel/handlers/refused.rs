@@ -43,7 +43,7 @@ pub(crate) fn note_outcome(
 /// Handles `POST /frontier`: returns the proofs of how far the chain has come.
 ///
 /// # Errors
-/// When the key has never had a seat, or asks too often.
+/// When the key is not known to have had a seat and needs no hold, or asks too often.
 pub(crate) fn answer_frontier_request(
     state: &mut KernelState,
     settings: &CoreSettings,
@@ -59,13 +59,21 @@ pub(crate) fn answer_frontier_request(
     let archive_ahead_of_store = state.backup_archive_reports.ahead_of(chain);
     let had_seat = chain.has_named(key)
         || archive_ahead_of_store.is_some_and(|end| end.frontier_validators.contains(key));
-    if !had_seat || mutant!(RefusedShownNothing) {
+
+    // A validator that got its seat after the backup from which the chain was restarted is in no
+    // record here, and can still fork the chain. So hold any key. A stranger learns only that its
+    // epoch has ended: the proofs below are for the keys that they concern.
+    let must_hold = frontier::must_hold_validator(state, request.epoch);
+    let is_answered = had_seat || (must_hold && !mutant!(UnknownKeyNotHeld));
+    if !is_answered || mutant!(RefusedShownNothing) {
         return Err(CallRefusal::UnknownKey);
     }
 
-    state
-        .refused_validators
-        .note_refused(&state.membership, now, signed, request.epoch);
+    if had_seat {
+        state
+            .refused_validators
+            .note_refused(&state.membership, now, signed, request.epoch);
+    }
     if !state.refused_validators.allow_frontier_request(now, key) {
         return Err(CallRefusal::TooMany);
     }
@@ -74,7 +82,7 @@ pub(crate) fn answer_frontier_request(
     // because it may be unable to verify any of the proofs.
     let chain_id = chain.genesis_document.chain().id.0;
     let hold = match request.starting_process_id {
-        Some(process) if frontier::must_hold_validator(state, request.epoch) => {
+        Some(process) if must_hold => {
             Some(settings.refusal_proof(&hold_sign_bytes(chain_id, key, &process)))
         }
         _ => None,

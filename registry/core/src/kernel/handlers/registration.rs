@@ -102,7 +102,7 @@ pub(crate) fn register(
     // of an owner of seats.
     let is_still_admitted = match old_record {
         Some(old) => !state.has_lost_admission(old),
-        None => state.membership.has_named(&caller.key),
+        None => state.membership.has_named_since_restart(&caller.key),
     };
     let is_endorsed = state.is_endorsed(&record.as_member());
     let has_token_or_needs_none = grant.is_some() || state.rules.is_registration_open;

@@ -90,9 +90,9 @@ pub struct TrackedChain {
     pub last_params_epoch: Option<Epoch>,
     /// Highest version of the parameter records in the lineage; 0 if there are none.
     pub highest_params_record_version: u32,
-    /// Whether the lineage reaches back to the genesis. After a restart from a snapshot it does
-    /// not.
-    pub has_records_since_genesis: bool,
+    /// The oldest record of the lineage that the store has. It is above 0 if the store was built
+    /// from a restart record alone, until the validators have supplied the earlier records.
+    oldest_linked_epoch: Epoch,
     /// Whether the lineage starts with a restart record that is signed in the short form. An
     /// earlier record, which this store lacks, must then have enabled that form.
     is_first_restart_short_signed: bool,
@@ -167,7 +167,7 @@ impl TrackedChain {
             params: ChainParams::of_genesis(&document).into(),
             last_params_epoch: None,
             highest_params_record_version: 0,
-            has_records_since_genesis: true,
+            oldest_linked_epoch: number,
             is_first_restart_short_signed: false,
             timeline_first_epoch: Epoch(0),
             genesis_document: document,
@@ -225,8 +225,36 @@ impl TrackedChain {
         self.epoch_records.insert(number, signed);
     }
 
-    /// Puts a signed record into force, and recomputes everything that follows from the lineage:
-    /// that record and all its predecessors.
+    /// Adds a record that took force before the oldest one of the lineage.
+    pub(super) fn add_to_past(&mut self, signed: SignedRecord) {
+        let hash = signed.record.hash(&self.genesis_document.chain());
+        let closes_gap = self
+            .oldest_linked_record()
+            .is_some_and(|oldest| oldest.record.predecessor_hash == hash);
+
+        self.add(signed);
+        if closes_gap {
+            self.derive_from_lineage();
+        }
+    }
+
+    /// Returns whether the store lacks records of the lineage. The forks and parameters are then
+    /// unknown, since those records may have changed them.
+    pub fn lacks_past(&self) -> bool {
+        self.oldest_linked_epoch > Epoch(0)
+    }
+
+    /// Returns the oldest record from which the store has the whole lineage.
+    pub(super) fn oldest_linked_record(&self) -> Option<&SignedRecord> {
+        self.epoch_records.get(&self.oldest_linked_epoch)
+    }
+
+    /// Returns the validator set of a record.
+    pub(super) fn validators_of(&self, epoch: Epoch) -> Option<&ValidatorSet> {
+        self.validator_sets.get(&epoch)
+    }
+
+    /// Puts a signed record into force.
     pub fn enter(&mut self, epoch: Epoch) {
         if let Some(set) = self.validator_sets.get(&epoch) {
             self.validators_in_force = set.clone();
@@ -236,6 +264,11 @@ impl TrackedChain {
         // ended, which no block can include any more.
         self.pending_epoch_record = None;
 
+        self.derive_from_lineage();
+    }
+
+    /// Recomputes everything that follows from the record in force and its predecessors.
+    fn derive_from_lineage(&mut self) {
         self.successors_by_record_hash = self
             .lineage()
             .map(|record| (record.predecessor_hash, record.number))
@@ -262,9 +295,9 @@ impl TrackedChain {
             .unwrap_or(0);
 
         let oldest_epoch = self.lineage().last().map(|record| record.number);
-        self.has_records_since_genesis = oldest_epoch == Some(Epoch(0));
-        self.is_first_restart_short_signed = oldest_epoch
-            .and_then(|number| self.epoch_records.get(&number))
+        self.oldest_linked_epoch = oldest_epoch.unwrap_or_default();
+        self.is_first_restart_short_signed = self
+            .oldest_linked_record()
             .is_some_and(|signed| self.is_short_form_restart(signed));
     }
 
@@ -499,6 +532,13 @@ impl TrackedChain {
     /// Returns whether any record names this key as a validator.
     pub fn has_named(&self, key: &PublicKey) -> bool {
         self.seated_epochs_by_validator.contains_key(key)
+    }
+
+    /// Returns whether the newest restart record or a later record names this key as a validator.
+    /// Without a restart, any record counts.
+    pub fn has_named_since_restart(&self, key: &PublicKey) -> bool {
+        let span = self.seated_epochs_by_validator.get(key);
+        span.is_some_and(|span| !self.has_restart_after(span.last))
     }
 
     /// Returns the label under which a key has a seat in an epoch.

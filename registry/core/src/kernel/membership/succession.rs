@@ -8,11 +8,15 @@
 //! The registry asks the validators of its own last epoch which record succeeded that epoch. Once
 //! more of them agree than can be Byzantine, the answer is true. In this way the store catches up
 //! with the chain, one epoch at a time.
+//!
+//! A store that was built from a restart record alone lacks the *past*: the records between the
+//! genesis and that restart. It learns them in the same way, from the genesis upwards, and from the
+//! validators in force. Healing goes on meanwhile.
 
 use std::collections::BTreeMap;
 
 use axolotl_common::{
-    Hash, PublicKey, SignedRecord,
+    Epoch, Hash, PublicKey, SignedRecord, ValidatorSet,
     membership::{MAX_RECORD_BYTES, check_members},
 };
 
@@ -22,13 +26,24 @@ use crate::{Now, mutant};
 /// Interval at which the validators are asked.
 const ASK_INTERVAL: Now = Now::from_secs(1);
 
-/// Collects the validators' answers about the record that succeeded the store's epoch.
+/// A record on which enough validators agree.
+pub(super) enum AgreedRecord {
+    /// It succeeded the store's epoch in force.
+    Next(SignedRecord),
+    /// It is the next record of the past.
+    Past(SignedRecord),
+}
+
+/// Collects the validators' answers about the record that succeeded an epoch.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SuccessorRecordPoll {
     /// When the validators were last asked.
     last_asked_at: Option<Now>,
     /// The record that each validator last reported, with its hash.
     reported_record_by_validator: BTreeMap<PublicKey, (Hash, SignedRecord)>,
+    /// The last epoch of the past that this process has confirmed. It is not stored, because the
+    /// stored records above a gap may be void, and so cannot tell where to resume.
+    pub(super) past_learned_up_to: Epoch,
 }
 
 impl SuccessorRecordPoll {
@@ -50,14 +65,24 @@ impl SuccessorRecordPoll {
         chain: &TrackedChain,
         key: PublicKey,
         signed: SignedRecord,
-    ) -> Option<SignedRecord> {
+    ) -> Option<AgreedRecord> {
         let record = &signed.record;
         let chain_ref = chain.genesis_document.chain();
         let in_force = &chain.validators_in_force;
 
+        let succeeds = |set: &ValidatorSet| {
+            record.predecessor_hash == set.record_hash() && record.number > set.epoch()
+        };
+        let is_below_lineage = chain
+            .oldest_linked_record()
+            .is_some_and(|oldest| record.number < oldest.record.number);
+        let is_past = is_below_lineage
+            && chain
+                .validators_of(self.past_learned_up_to)
+                .is_some_and(succeeds);
+
         let is_plausible = in_force.contains(&key)
-            && record.predecessor_hash == in_force.record_hash()
-            && record.number > in_force.epoch()
+            && (succeeds(in_force) || is_past)
             && signed.size() < MAX_RECORD_BYTES
             && check_members(record).is_ok()
             && chain
@@ -84,9 +109,14 @@ impl SuccessorRecordPoll {
             return None;
         }
 
-        let (_, signed) = std::mem::take(self)
-            .reported_record_by_validator
-            .remove(&key)?;
-        Some(signed)
+        // Forget the last request too, so that the next record can be asked for at once.
+        self.last_asked_at = None;
+        let (_, signed) = std::mem::take(&mut self.reported_record_by_validator).remove(&key)?;
+
+        if is_past {
+            self.past_learned_up_to = signed.record.number;
+            return Some(AgreedRecord::Past(signed));
+        }
+        Some(AgreedRecord::Next(signed))
     }
 }

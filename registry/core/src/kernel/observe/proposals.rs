@@ -117,7 +117,7 @@ pub(crate) fn follow_up(
             ProposedChange::Params(ParamsChange::Withdraw),
         ) => match carried.kind {
             RecordKind::Params(ParamsChange::Set(_)) => SeatChange::Params {
-                change: state.params(chain).cancellation(),
+                change: chain.params.cancellation(),
             },
             RecordKind::Fork(ForkChange::Activate(_)) => SeatChange::Fork {
                 change: ForkChange::Cancel,

@@ -80,9 +80,7 @@ fn check_params(
 
         // The operator alone must not replace the administrators. That needs the approval of owners
         // or offline keys.
-        if change.replaces_administrators(&state.params(chain).at(head.next()))
-            && !chain.is_governed()
-        {
+        if change.replaces_administrators(&chain.params.at(head.next())) && !chain.is_governed() {
             return Err(CallRefusal::ParamsRefused {
                 fault: ParamsFault::PermissionsOn,
             });
@@ -90,8 +88,8 @@ fn check_params(
     }
 
     // Apply the change to the schedule as a trial, and discard the result.
-    state
-        .params(chain)
+    chain
+        .params
         .with_change(
             change,
             head.next(),
