@@ -232,6 +232,22 @@ fn detects_a_registry_withholding_proof_of_the_chains_progress_from_a_rejected_v
 }
 
 #[test]
+fn detects_a_restarted_registry_that_ignores_the_chains_past() {
+    finds(
+        OfRegistry::UnknownKeyNotHeld,
+        "frontier",
+        100,
+        histories::restarted,
+    );
+    finds(
+        OfRegistry::PastNotLearned,
+        "past",
+        100,
+        histories::restarted,
+    );
+}
+
+#[test]
 fn detects_a_registry_letting_rolled_back_validators_vote_before_it_has_read_the_archive() {
     finds(OfRegistry::ReleasedBeforeArchive, "frontier", 400, |seed| {
         but(&["double_sign"], histories::reverted(seed))

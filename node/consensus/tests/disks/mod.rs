@@ -96,6 +96,22 @@ fn validators_reverted_to_snapshots_sign_nothing_in_any_past_epoch() {
 }
 
 #[test]
+fn old_machines_sign_nothing_after_a_restart_and_the_new_registry_knows_the_past() {
+    reaches(
+        60,
+        histories::restarted,
+        &[
+            "rules survive a restart",
+            "validators changed after the backup",
+            "epoch learned",
+            "refused at its start",
+            "held as an old copy",
+            "recovery record",
+        ],
+    );
+}
+
+#[test]
 fn a_block_log_truncated_across_several_epochs_is_restored() {
     reaches(
         60,

@@ -38,6 +38,28 @@ pub(crate) enum HistoryStep {
     LoseTail(usize, usize),
     /// A node starts, unless it is lost and no copy has brought it back.
     PowerOn(usize),
+    /// A step of a restart of the chain.
+    Restart(RestartStep),
+}
+
+/// What leads to a restart of the chain, and follows it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RestartStep {
+    /// The operator schedules a fork.
+    ScheduleFork,
+    /// The operator changes a parameter.
+    SetParameter,
+    /// The chain is backed up.
+    BackUp,
+    /// New validators continue the backup, beside a new registry.
+    Restore {
+        /// Whether the new store gets the backup's records, or only the restart's.
+        has_records: bool,
+        /// Whether the tokens of the old nodes still admit them.
+        keeps_tokens: bool,
+    },
+    /// The run compares the registry with the nodes, and the operator wipes the old machines.
+    Finish,
 }
 
 /// A schedule that is being drawn.
@@ -219,6 +241,56 @@ pub(crate) fn truncated(seed: u64) -> Setup {
     history.push(Fault::CrashAll, 0);
     history.lose_tails();
     history.power_on(Expect::Blocks)
+}
+
+/// Returns a run in which the whole site is lost, the chain is restarted from a backup, and the old machines boot afterwards.
+pub(crate) fn restarted(seed: u64) -> Setup {
+    let mut history = History::draw(seed);
+    let step = |step| Fault::History(HistoryStep::Restart(step));
+    let n = history.n;
+    let new_validators: Vec<usize> = (2 * n..3 * n).collect();
+    let unborn = Fault::Loss(LossFault::Lose(new_validators.clone()));
+    history.events.push((0, unborn));
+
+    // Owners would have to approve these.
+    if !history.is_owned {
+        history.push(step(RestartStep::ScheduleFork), 3 * SECOND);
+        history.push(step(RestartStep::SetParameter), 3 * SECOND);
+    }
+
+    // Validators that get their seats after the backup are in no record of the new chain.
+    let backed_up_at = if history.rng.random() {
+        history.rng.random_range(3 * SECOND..history.now)
+    } else {
+        history.now
+    };
+    history
+        .events
+        .push((backed_up_at, step(RestartStep::BackUp)));
+    history.push(Fault::CrashAll, SECOND);
+
+    let restore = RestartStep::Restore {
+        has_records: history.rng.random(),
+        keeps_tokens: history.rng.random_bool(0.3),
+    };
+    history.push(Fault::CutGroups(new_validators), 0);
+    history.push(step(restore), 4 * SECOND);
+    history.push(Fault::History(HistoryStep::Settle), WITNESS_DELAY);
+    for node in history.machines() {
+        let pause = history.rng.random_range(0..SECOND / 4);
+        history.push(Fault::Loss(LossFault::Return(node)), pause);
+    }
+    history.now += 6 * SECOND;
+    history.push(step(RestartStep::Finish), SECOND);
+
+    let loss = Loss {
+        forced: true,
+        ..plain(Vec::new(), Expect::Blocks)
+    };
+    let mut setup = losses::setup(seed, (n, 2 * n), history.now, history.events, loss);
+    setup.plan.transaction_every = SECOND;
+    setup.charter = history.is_owned.then_some(FaultModel::Crash);
+    setup
 }
 
 /// Returns a run in which a running validator hears only the registry for a while, and then syncs into the next epoch in many steps.

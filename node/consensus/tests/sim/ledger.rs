@@ -260,6 +260,13 @@ impl Chain {
             .find(|one| one.epoch == epoch)
     }
 
+    /// Returns the records that took force, oldest first.
+    pub(crate) fn records(&self) -> impl Iterator<Item = &SignedRecord> {
+        self.held()
+            .flat_map(|stored| stored.ahead.iter().chain(&stored.block.record))
+            .chain(&self.ahead)
+    }
+
     /// Returns how far this chain has come.
     pub(crate) fn frontier(&self) -> Frontier {
         let entered = self
@@ -268,7 +275,7 @@ impl Chain {
             .chain(&self.ahead);
         let forced = entered
             .map(|signed| &signed.record)
-            .rfind(|record| record.kind == RecordKind::Forced);
+            .rfind(|record| matches!(record.kind, RecordKind::Forced | RecordKind::Restart));
         Frontier::new(self.set.epoch(), self.height())
             .with_timeline(forced.map_or(Epoch(0), |record| record.number))
             .with_hash(self.head())

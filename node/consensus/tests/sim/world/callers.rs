@@ -145,7 +145,8 @@ impl World {
         process[8..].copy_from_slice(&boot.to_be_bytes());
         let number = node + 1;
         let instance = TokenId::Instance(NodeId::numbered(number as u64));
-        let token = (!self.setup.is_hand_started).then_some(instance);
+        let has_token = !self.setup.is_hand_started && !self.restart.without_token.contains(&node);
+        let token = has_token.then_some(instance);
         let request = RegisterRequest {
             requested_node_id: Some(NodeId::numbered(number as u64)),
             wants_first_genesis_seat: false,

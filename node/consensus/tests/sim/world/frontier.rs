@@ -47,7 +47,8 @@ impl World {
         let epoch = self.nodes[node].disk.chain.set.epoch();
 
         let record = state.nodes.by_key(&key).map(|known| &known.record);
-        let is_refused = record.is_some_and(|record| check_access(state, record).is_err());
+        let is_refused = self.restart.without_token.contains(&node)
+            || record.is_some_and(|record| check_access(state, record).is_err());
         let (proofs, is_held) = if is_refused {
             let which = Reply {
                 slot: 0,

@@ -35,6 +35,7 @@ impl World {
             HistoryStep::Settle => {
                 (self.witnessed.settled, self.witnessed.settled_at) = (Some(newest), self.now);
             }
+            HistoryStep::Restart(step) => self.restart_step(step)?,
             HistoryStep::Bar(node) => self.bar(node)?,
             HistoryStep::LoseTail(node, most) => {
                 let is_logged = |stored: &&Stored| {

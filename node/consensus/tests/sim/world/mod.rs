@@ -39,6 +39,7 @@ mod reads;
 mod registries;
 mod removals;
 mod replicas;
+mod restarts;
 mod spares;
 mod split;
 mod sync;
@@ -367,6 +368,7 @@ pub(crate) struct World {
     late_calls: LateCalls,
     damage: disks::Harm,
     witnessed: frontier::Witnessed,
+    restart: restarts::ChainRestart,
     green: green::GreenWatch,
     lasting: liveness::Lasting,
     members: members::Members,
@@ -446,6 +448,7 @@ impl World {
             late_calls: LateCalls::default(),
             damage: disks::Harm::default(),
             witnessed: frontier::Witnessed::default(),
+            restart: restarts::ChainRestart::default(),
             green: green::GreenWatch::default(),
             lasting: liveness::Lasting::default(),
             members: members::Members::default(),

@@ -412,14 +412,11 @@ impl World {
     pub(super) fn report_successor(&mut self, to: Reply, node: usize, epoch: Epoch) {
         let chain = &self.nodes[node].disk.chain;
         let succeeded = chain.sets.get(&epoch).map(|set| set.record_hash());
-        let planned = chain
-            .held()
-            .filter_map(|stored| stored.block.record.as_ref());
-        let recovered = chain.held().flat_map(|stored| &stored.ahead);
-        let mut records = planned.chain(recovered).chain(&chain.ahead);
-        let successor = records.find(|signed| Some(signed.record.predecessor_hash) == succeeded);
-        let mut successor = successor.cloned().map(Box::new);
-        drop(records);
+        let mut successor = chain
+            .records()
+            .find(|signed| Some(signed.record.predecessor_hash) == succeeded)
+            .cloned()
+            .map(Box::new);
         if let Some(signed) = successor
             .as_deref_mut()
             .filter(|_| self.is_accomplice(node))
