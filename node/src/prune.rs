@@ -38,7 +38,7 @@ pub(crate) async fn run(
     let mut pruner = Pruner {
         node,
         started_at: Instant::now(),
-        validator_heads: KnownHeads::new(Duration::ZERO),
+        validator_heads: KnownHeads::default(),
     };
 
     let mut prune_timer = interval(PRUNE_INTERVAL);

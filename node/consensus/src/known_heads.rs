@@ -15,27 +15,18 @@ use crate::{input::Now, mutant};
 const REPORTED_HEAD_TTL: Duration = Duration::from_secs(24 * 3_600);
 
 /// The last reported head of each node that has been a validator within the last day.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct KnownHeads {
-    node_started_at: Now,
-    /// The height of each validator's head, and when the validator reported it.
+    /// The height of each validator's head, and when the validator reported it. One that has never
+    /// reported has height 0, and the time at which this node first found it in a set.
     reported_heads: BTreeMap<PublicKey, (Height, Now)>,
 }
 
 impl KnownHeads {
-    /// Creates an empty list when the node starts.
-    pub fn new(started_at: Now) -> Self {
-        Self {
-            node_started_at: started_at,
-            reported_heads: BTreeMap::new(),
-        }
-    }
-
     /// Forgets the validators that are in none of `sets`. This is for chains with full copies, from
     /// which a replaced validator can fetch any block.
     pub fn forget_replaced(&mut self, sets: &[Option<&ValidatorSet>]) {
-        self.reported_heads
-            .retain(|key, _| sets.iter().flatten().any(|set| set.contains(key)));
+        self.reported_heads.retain(|key, _| is_in_any(sets, key));
     }
 
     /// Records the heads that connected peers report, and returns the lowest head of any other
@@ -61,16 +52,17 @@ impl KnownHeads {
         for key in other_validators {
             // A validator that has not reported since this node started may be at any height, so
             // assume that it needs every block.
-            let head = self
-                .reported_heads
-                .entry(key)
-                .or_insert((Height(0), self.node_started_at));
+            let head = self.reported_heads.entry(key).or_insert((Height(0), now));
             if let Some(height) = peer_heads.get(&key) {
                 *head = (*height, now);
             }
         }
+
+        // Keep an expired entry while its validator is in a set. The validator would otherwise count
+        // as new at the next call, and prevent pruning for ever.
+        let is_recent = |reported_at: Now| now.saturating_sub(reported_at) < REPORTED_HEAD_TTL;
         self.reported_heads
-            .retain(|_, (_, reported_at)| now.saturating_sub(*reported_at) < REPORTED_HEAD_TTL);
+            .retain(|key, (_, reported_at)| is_recent(*reported_at) || is_in_any(sets, key));
 
         let connected_validators = current_set
             .members()
@@ -85,6 +77,7 @@ impl KnownHeads {
         let lowest_head = self
             .reported_heads
             .values()
+            .filter(|(_, reported_at)| is_recent(*reported_at))
             .map(|(height, _)| *height)
             .min();
         match lowest_head {
@@ -93,4 +86,8 @@ impl KnownHeads {
             _ => Some(Height(u64::MAX)),
         }
     }
+}
+
+fn is_in_any(sets: &[Option<&ValidatorSet>], key: &PublicKey) -> bool {
+    sets.iter().flatten().any(|set| set.contains(key))
 }

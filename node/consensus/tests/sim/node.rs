@@ -175,7 +175,7 @@ impl Node {
             restarted: self.boot > 1,
             fetching: None,
             offers: BTreeMap::new(),
-            heads: KnownHeads::new(Now::ZERO),
+            heads: KnownHeads::default(),
         });
         self.disk.evidence(self.key.public())
     }
