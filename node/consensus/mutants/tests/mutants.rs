@@ -613,6 +613,11 @@ fn detects_a_validator_set_change_that_bypasses_the_owners_control_of_their_vali
 }
 
 #[test]
+fn detects_a_running_node_that_takes_a_restart_without_the_owners_approval() {
+    finds(OfAll::OwnersNotAsked, "owners", 8, owners::restarted);
+}
+
+#[test]
 fn detects_a_registry_replaying_or_exceeding_a_change_that_owners_approved() {
     for (rule, invariant) in [
         (OfAll::MotionReplayed, "replay"),

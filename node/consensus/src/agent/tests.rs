@@ -7,10 +7,11 @@ use axolotl_common::{
     GenesisAuthorities, Height, Origin, QuorumRule, SignedRecord, ValidatorSet, VolumeId,
     genesis::ConsensusTiming,
     membership::RecordKind,
+    owners::FoundingOwner,
     recovery::{
         AcknowledgementFault, Ballot, ChainRestartFault, DraftAcknowledgement, InvalidRecord,
         PromisesToRegistry, RecordRejection, RecoveryDraftError, RecoveryObstacle, RegistryStart,
-        StartId,
+        StartId, restart_record,
     },
     registry_api::{Directive, StagedRecoveryDraft},
 };
@@ -657,5 +658,40 @@ fn heartbeats_are_sent_only_while_the_empty_block_interval_is_long() {
             .iter()
             .any(|effect| matches!(effect, Effect::Heartbeat(_)));
         assert_eq!(sent, sends, "height {height}");
+    }
+}
+
+/// The activation checks the owners' approvals.
+#[test]
+fn a_gossiped_restart_at_the_head_is_activated_only_on_a_chain_whose_owners_must_approve_it() {
+    let members = vec![member(1)];
+    let founder = FoundingOwner {
+        name: "org1".parse().unwrap(),
+        key: key(50).public(),
+        validators: vec![key(1).public()],
+    };
+    let ownership = FoundingOwner::ownership(&[founder], &members).unwrap();
+
+    for ownership in [Some(Box::new(ownership)), None] {
+        let has_owners = ownership.is_some();
+        let in_force = EpochRecord {
+            number: EPOCH,
+            ownership,
+            ..EpochRecord::genesis(&chain(), members.clone())
+        };
+        let validators = ValidatorSet::new(&chain(), &in_force, QuorumRule::Byzantine);
+        let mut bench = Bench::new();
+        let head = (bench.sees.head.height, bench.sees.head.hash);
+        let restart = restart_record(&validators, head, vec![member(5)]);
+        bench.sees.next_block_validators = Arc::new(validators);
+
+        let effects = agent_effects(bench.notice(AgentEvent::RecordGossiped {
+            from: key(2).public(),
+            record: Box::new(signed(restart)),
+            ticket: TICKET,
+        }));
+
+        let is_activated = matches!(effects[..], [AgentEffect::ActivateRecord { .. }]);
+        assert_eq!(is_activated, has_owners, "{effects:?}");
     }
 }

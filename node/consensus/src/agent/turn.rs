@@ -624,16 +624,16 @@ impl AgentTurn<'_> {
     }
 
     /// Returns whether the record is a restart that would replace this node's validators, on a
-    /// chain without offline keys to approve it. The authority's key may be stolen, so such a
-    /// record takes force only by an operator's command, or with the blocks of its epoch.
+    /// chain with neither owners nor offline keys, whose approval the activation would check. The
+    /// authority's key may be stolen, so such a record takes force only by an operator's command,
+    /// or with the blocks of its epoch.
     fn is_restart_by_authority_alone(&self, signed: &SignedRecord) -> bool {
+        let authorities = &self.config.seat_change_rules.authorities;
+        let has_approvers = authorities.offline_keys.is_some()
+            || self.node_view.next_block_validators.ownership().is_some();
+
         signed.record.kind == RecordKind::Restart
-            && self
-                .config
-                .seat_change_rules
-                .authorities
-                .offline_keys
-                .is_none()
+            && !has_approvers
             && signed.record.starts_after_height >= self.node_view.head.height
             && !mutant!(RestartAlone)
     }

@@ -11,6 +11,12 @@ fn a_stolen_authority_key_cannot_give_an_organisation_a_second_validator_by_a_pl
 }
 
 #[test]
+fn a_stolen_authority_key_cannot_restart_a_chain_without_its_owners() {
+    let (_, tally) = run_all(8, owners::restarted);
+    assert!(tally.contains_key("refused: restart_owners"), "{tally:?}");
+}
+
+#[test]
 fn a_recovery_leaves_a_seat_vacant_rather_than_give_it_to_another_owner() {
     let (runs, tally) = run_all(16, owners::recovered);
     assert!(tally.get("draft altered") >= Some(&runs), "{tally:?}");

@@ -50,6 +50,14 @@ pub(crate) fn annexed(seed: u64) -> Setup {
     owned(seed, 15 * SECOND, faults, Expect::Blocks)
 }
 
+/// The thief restarts the running chain at the head of each node.
+pub(crate) fn restarted(seed: u64) -> Setup {
+    let mut rng = ChaCha8Rng::seed_from_u64(seed ^ 0x000e_57a7);
+    let stolen = rng.random_range(3 * SECOND..5 * SECOND);
+    let faults = vec![(stolen, LossFault::Theft(Theft::Restart))];
+    owned(seed, 10 * SECOND, faults, Expect::Blocks)
+}
+
 /// Validators 2 and 3 are lost. Owner 2's spare completes a quorum, and the thief tries to fill the other seat.
 pub(crate) fn recovered(seed: u64) -> Setup {
     let lost = (2 * SECOND, LossFault::Lose(vec![2, 3]));

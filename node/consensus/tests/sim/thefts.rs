@@ -41,6 +41,8 @@ pub(crate) enum Theft {
     Forge,
     /// Signs records that give a second seat to the owner whose key he has too.
     Annex,
+    /// Signs a restart at the head that gives all seats to owners of his own making.
+    Restart,
     /// Answers heartbeats with false proofs of the frontier, until the run ends. He also has every retired key.
     Mislead,
 }

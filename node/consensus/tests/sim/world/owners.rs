@@ -6,6 +6,7 @@ use axolotl_common::{
         Endorsement, GovernanceLink, OwnedSeat, Owner, OwnerName, Ownership, Revocation,
         SeatEntitlement,
     },
+    recovery::restart_record,
     registry_api::Directive,
 };
 
@@ -24,6 +25,8 @@ const SPARE: usize = 4;
 const REVOKED: usize = 5;
 /// The owner whose seat the thief wants, and the position of that seat.
 const VICTIM: usize = 3;
+/// An owner that the thief makes up.
+const FORGED_OWNER: usize = 9;
 /// Each spare with its owner.
 const SPARES: [(usize, usize); 3] = [(SPARE, 0), (REVOKED, VICTIM), (6, 2)];
 /// Number of the ways in which [`annex`] alters a record.
@@ -113,6 +116,20 @@ fn annex(record: &mut EpochRecord, way: usize) {
     record.members[VICTIM] = member(node);
 }
 
+/// Signs a record with the authority's key, and approves it three times with the thief's owner key.
+fn signed_by_thief(record: EpochRecord) -> SignedRecord {
+    let hash = record.hash(&chain_ref());
+    let approval = Approval::new(
+        &chain_ref(),
+        &ApprovableDecision::Record { hash },
+        &owner_key(0),
+    );
+    SignedRecord {
+        approvals: vec![approval; 3],
+        ..record.sign(&chain_ref(), &authority())
+    }
+}
+
 impl World {
     /// Gives the genesis its owners, and the stores the endorsements, before anything runs.
     pub(super) fn found_owners(&mut self) {
@@ -150,18 +167,31 @@ impl World {
                 .ownership()
                 .map(|owned| Box::new(owned.for_next_epoch()));
             annex(&mut record, way + self.setup.seed as usize % WAYS);
-            let hash = record.hash(&chain_ref());
-            let approval = Approval::new(
-                &chain_ref(),
-                &ApprovableDecision::Record { hash },
-                &owner_key(0),
-            );
-            SignedRecord {
-                approvals: vec![approval; 3],
-                ..record.sign(&chain_ref(), &authority())
-            }
+            signed_by_thief(record)
         };
         (0..WAYS).map(signed).collect()
+    }
+
+    /// Returns the record of [`Theft::Restart`](crate::sim::thefts::Theft::Restart). It lacks only the owners' approvals.
+    pub(super) fn stolen_restart(&self, node: usize) -> SignedRecord {
+        let chain = &self.nodes[node].disk.chain;
+        let endorsed = |node| {
+            let signature = endorsement(node, FORGED_OWNER).signature;
+            seat(FORGED_OWNER, SeatEntitlement::Endorsed(signature))
+        };
+        let forged = Owner::new(name(FORGED_OWNER), owner_key(FORGED_OWNER).public());
+        let ownership = Ownership {
+            owners: vec![forged],
+            seats: [SPARE, REVOKED].map(endorsed).into(),
+            charter: None,
+            governance: None,
+        };
+
+        let head = (chain.height(), chain.head());
+        signed_by_thief(EpochRecord {
+            ownership: Some(Box::new(ownership)),
+            ..restart_record(&chain.set, head, [SPARE, REVOKED].map(member).into())
+        })
     }
 
     /// Lets the thief alter a draft on its way to a node, as a dishonest registry would.

@@ -140,6 +140,7 @@ impl World {
                     )
                 }
                 Theft::Annex => (5 * PAUSE, directives(self.annexations(node))),
+                Theft::Restart => (0, directives([self.stolen_restart(node)])),
                 Theft::Intrude => (PAUSE, self.intrusion(node)),
                 Theft::Usurp => (PAUSE, self.usurpation(node)),
                 Theft::Replace(ahead) => (0, directives([self.replacement(node, ahead)])),

@@ -174,11 +174,13 @@ impl BlockWorker {
         }
     }
 
-    /// Returns whether a record restarts the chain, and no offline keys oversee the authority that
-    /// signed it.
+    /// Returns whether a record restarts the chain, and neither owners nor offline keys have to
+    /// approve it.
     fn is_restart_by_authority_alone(&self, signed: &SignedRecord) -> bool {
-        let authorities = &self.chain.spec().authorities;
-        signed.record.kind == RecordKind::Restart && authorities.offline_keys.is_none()
+        let has_approvers = self.chain.spec().authorities.offline_keys.is_some()
+            || self.chain.tip().next_block_validators.ownership().is_some();
+
+        signed.record.kind == RecordKind::Restart && !has_approvers
     }
 
     /// Puts a record into force, and adds the transactions of the block that it adopts to `mined`.

@@ -7,7 +7,13 @@ use axolotl_chain::{
     Chain, RawBlock, SnapshotAnswer, SnapshotRequest, StateSyncEpochWalk, StorageOptions,
     serve_snapshot,
 };
-use axolotl_common::{Epoch, FinalityProof, Hash, Height, KeyPair, recovery::SealStatementLock};
+use axolotl_common::{
+    ApprovableDecision, Approval, Epoch, FinalityProof, Hash, Height, KeyPair,
+    genesis::GenesisDocument,
+    owners::{Endorsement, SeatEntitlement},
+    recovery::{SealStatementLock, restart_record},
+};
+use axolotl_ledger::ChainSpec;
 use axolotl_txpool::{TxOrigin, TxPool, TxPoolLimits};
 use tokio::sync::{mpsc, oneshot};
 
@@ -82,7 +88,10 @@ fn sync_blocks(chain: &Chain, from: u64) -> Vec<SyncBlock> {
 }
 
 fn joiner(dir: &Path) -> (BlockWorker, mpsc::Receiver<WorkerOutput>) {
-    let chain = open_four(dir, StorageOptions::default());
+    worker_with_outputs(open_four(dir, StorageOptions::default()))
+}
+
+fn worker_with_outputs(chain: Chain) -> (BlockWorker, mpsc::Receiver<WorkerOutput>) {
     let txpool = TxPool::new(chain.spec().clone(), TxPoolLimits::default());
     let (done, answers) = mpsc::channel(64);
     (
@@ -347,4 +356,68 @@ fn a_stored_recovery_draft_is_not_replaced_by_one_with_a_lower_ballot_number() {
         );
     }
     assert_eq!(worker.chain.recovery().staged().unwrap().ballot, ballot(2));
+}
+
+/// Opens a chain of validator 1, whose seat belongs to `owner` if there is one.
+fn open_single(dir: &Path, owner: Option<&KeyPair>) -> Chain {
+    let founder = |owner: &KeyPair| serde_json::json!({ "name": "org1", "key": owner.public(), "validators": [key(1).public()] });
+    let document = GenesisDocument::from_value(serde_json::json!({
+        "config": { "chainId": CHAIN_ID },
+        "timestamp": "0x3e8",
+        "gasLimit": "0x11e1a300",
+        "alloc": {},
+        "axolotl": {
+            "validators": [member(1)],
+            "authorityKey": authority().public(),
+            "owners": Vec::from_iter(owner.map(founder)),
+        },
+    }));
+
+    let (spec, diff) = ChainSpec::from_document(document.unwrap()).unwrap();
+    Chain::open(dir, spec, diff, StorageOptions::default(), &mut |_| {}).unwrap()
+}
+
+/// Restarts the chain with validator 5, which then decides an empty block.
+fn restart_and_grow(chain: &Chain, owner: Option<&KeyPair>) {
+    let (reference, head) = (&chain.spec().chain, chain.head());
+    let validators = &head.next_block_validators;
+    let base = (head.height(), Hash(head.hash.0));
+    let mut record = restart_record(validators, base, vec![member(5)]);
+
+    if let (Some(owner), Some(ownership)) = (owner, validators.ownership()) {
+        let mut ownership = ownership.for_next_epoch();
+        let endorsement = Endorsement::new(reference, &member(5), owner);
+        ownership.seats[0].entitlement = SeatEntitlement::Endorsed(endorsement.signature);
+        record.ownership = Some(Box::new(ownership));
+    }
+
+    let hash = record.hash(reference);
+    let approve = |owner| Approval::new(reference, &ApprovableDecision::Record { hash }, owner);
+    let signed = SignedRecord {
+        approvals: Vec::from_iter(owner.map(approve)),
+        ..record.sign(reference, &authority())
+    };
+    chain.recovery().activate(&signed, None).unwrap();
+
+    let block = built(chain, Vec::new(), Vec::new());
+    let certificate = decided(chain, &block, &[5]);
+    chain.append(block, certificate).unwrap();
+    chain.publish().unwrap();
+}
+
+#[test]
+fn a_node_that_saw_votes_decide_a_block_syncs_across_a_restart_only_if_owners_approved_it() {
+    let owner = key(50);
+    for owner in [Some(&owner), None] {
+        let dir = tempfile::tempdir().unwrap();
+        let restarted = open_single(&dir.path().join("restarted"), owner);
+        restart_and_grow(&restarted, owner);
+
+        let (mut worker, _outputs) =
+            worker_with_outputs(open_single(&dir.path().join("running"), owner));
+        worker.has_committed_block_by_votes = true;
+        let applied = apply(&mut worker, &sync_blocks(&restarted, 1));
+
+        assert_eq!(applied.is_ok(), owner.is_some(), "{applied:?}");
+    }
 }
