@@ -34,7 +34,7 @@ use std::{
 };
 
 use axolotl_common::{
-    NodeId, PublicKey,
+    NodeId, ProcessId, PublicKey,
     recovery::StartId,
     registry_api::{
         ConsensusFailure, Event, FrontierRequest, FrontierResponse, HealthResponse,
@@ -226,9 +226,16 @@ impl Registry {
         self.0.unlocked.started_at.elapsed()
     }
 
-    /// Returns when this registry started, in milliseconds since 1970.
+    /// Returns when this registry started, in milliseconds since 1970. If the clock was set since,
+    /// this is the later of the two possible times, so that no earlier request can pass as new.
     pub fn started_ms(&self) -> u64 {
-        self.0.unlocked.started_at_unix_ms
+        let by_uptime = wall_ms().saturating_sub(self.now().as_millis() as u64);
+        by_uptime.max(self.0.unlocked.started_at_unix_ms)
+    }
+
+    /// Returns a random value that nobody knew before this registry started.
+    pub(crate) fn nonce(&self) -> ProcessId {
+        self.0.unlocked.nonce
     }
 
     /// Returns the metrics.

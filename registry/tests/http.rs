@@ -221,6 +221,28 @@ async fn node_requests_without_a_valid_token_signature_or_timestamp_are_refused(
     );
     let refused = api.send(call).await.unwrap().problem(401);
     assert_eq!(refused.code, "before_start");
+
+    // Such a timestamp passes only with this process's nonce, under the signature, and once.
+    let nonce = refused.data.unwrap()["nonce"].as_str().unwrap().to_owned();
+    let counter = next_counter();
+    let with_nonce = |nonce: &str| {
+        let path = format!("/health?nonce={nonce}");
+        api.signed_at(&key(1), Method::POST, &path, &body, before, counter)
+    };
+    let of_other_process = with_nonce(&"0".repeat(nonce.len()));
+    let refused = api.send(of_other_process).await.unwrap().problem(401);
+    assert_eq!(refused.code, "before_start");
+    let unsigned = api.signed_at(&key(1), Method::POST, "/health", &body, before, counter);
+    let (client, unsigned) = unsigned.build_split();
+    let mut unsigned = unsigned.unwrap();
+    unsigned
+        .url_mut()
+        .set_query(Some(&format!("nonce={nonce}")));
+    assert_eq!(client.execute(unsigned).await.unwrap().status(), 401);
+    assert_eq!(api.send(with_nonce(&nonce)).await.unwrap().status, 200);
+    let replayed = api.send(with_nonce(&nonce)).await.unwrap().problem(409);
+    assert_eq!(replayed.type_uri, problem::REPLAY);
+
     let changed = api
         .signed_at(
             &key(1),

@@ -3,6 +3,9 @@
 //!
 //! Some calls are *counted*: the registry accepts their anti-replay counters only in increasing
 //! order, so the client sends them one at a time. Plain reads are not counted.
+//!
+//! A registry refuses a call whose timestamp is before its start, which every call's is after a
+//! clock was set back. The refusal has a nonce, with which later calls prove that they are new.
 
 use std::{
     io,
@@ -125,6 +128,16 @@ impl RegistryCallError {
         }
     }
 
+    /// Returns the nonce of a registry that refused a call as signed before its start.
+    fn nonce(&self) -> Option<ProcessId> {
+        match self {
+            Self::Refused(problem) if problem.type_uri == problem::CLOCK => {
+                problem.data.as_ref()?["nonce"].as_str()?.parse().ok()
+            }
+            _ => None,
+        }
+    }
+
     /// Returns whether the requested label belongs to another key, whose node does not count as
     /// failed yet.
     pub fn is_label_taken(&self) -> bool {
@@ -216,6 +229,8 @@ struct RegistryClientInner {
     /// The anti-replay counter of the last counted call. The lock is held while such a call is in
     /// progress, because the registry accepts counters only in increasing order.
     anti_replay_counter: Mutex<u64>,
+    /// The last nonce that a registry sent. Any other registry process ignores it.
+    registry_nonce: parking_lot::Mutex<Option<ProcessId>>,
     /// Why the last registration or heartbeat failed. An accepted heartbeat clears it.
     last_presence_failure: parking_lot::Mutex<Option<String>>,
 }
@@ -304,6 +319,7 @@ impl RegistryClient {
             key,
             join_token_file,
             anti_replay_counter: Mutex::new(0),
+            registry_nonce: parking_lot::Mutex::default(),
             last_presence_failure: parking_lot::Mutex::default(),
         })))
     }
@@ -347,7 +363,8 @@ impl RegistryClient {
         let now_ms = wall_ms();
         *counter = (*counter + 1).max(now_ms);
 
-        let UnsignedRegistryCall { method, path, .. } = call;
+        let method = &call.method;
+        let path = &self.with_nonce(call.path);
         let body = call.body.as_deref().unwrap_or_default();
         let key = &self.0.key;
         let signature = RequestSignature::new(key, method.as_str(), path, body, now_ms, *counter);
@@ -367,6 +384,25 @@ impl RegistryClient {
         request
     }
 
+    /// Adds the registry's nonce, if it has sent one, to the query of a path.
+    fn with_nonce(&self, path: &str) -> String {
+        let Some(nonce) = *self.0.registry_nonce.lock() else {
+            return path.to_owned();
+        };
+
+        let separator = if path.contains('?') { '&' } else { '?' };
+        format!("{path}{separator}nonce={nonce}")
+    }
+
+    /// Like [`require_success`], and keeps the nonce that a refusal has.
+    async fn accept(&self, response: Response) -> Result<Response, RegistryCallError> {
+        let outcome = require_success(response).await;
+        if let Some(nonce) = outcome.as_ref().err().and_then(RegistryCallError::nonce) {
+            *self.0.registry_nonce.lock() = Some(nonce);
+        }
+        outcome
+    }
+
     /// Sends a call whose anti-replay counter the registry checks. Returns the replica's URL and
     /// the response as soon as the headers have arrived.
     async fn send_counted(
@@ -380,7 +416,7 @@ impl RegistryClient {
         drop(counter);
 
         let (url, response) = sent?;
-        Ok((url.clone(), require_success(response).await?))
+        Ok((url.clone(), self.accept(response).await?))
     }
 
     async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RegistryCallError> {
@@ -395,7 +431,7 @@ impl RegistryClient {
         let call = UnsignedRegistryCall::get(path);
         let request = |url: &str| self.request(url, &call, &mut 0);
         let (_, response) = self.urls().send(call.retry, CALL_TIMEOUT, request).await?;
-        require_success(response).await
+        self.accept(response).await
     }
 
     /// Has the registry relay a request to a reader of stored history, and returns the answer. Like
@@ -413,7 +449,7 @@ impl RegistryClient {
             .send(call.retry, HISTORY_READER_TIMEOUT, request)
             .await?;
 
-        let response = require_success(response).await?;
+        let response = self.accept(response).await?;
         read_body(response, MAX_HISTORY_ANSWER_BYTES, HISTORY_READER_TIMEOUT).await
     }
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use axolotl_common::{
-    PublicKey, json,
+    ProcessId, PublicKey, json,
     registry_api::{MAX_ANSWER_BYTES, MAX_BODY_BYTES, MAX_HISTORY_ANSWER_BYTES},
     signed_request::{HEADER_KEY, RequestSignature},
     tokens::{HEADER_TOKEN, TokenId, TokenPossessionProof},
@@ -171,6 +171,13 @@ fn signed_path(parts: &Parts) -> &str {
     parts.uri.path_and_query().map_or("/", |path| path.as_str())
 }
 
+/// Returns whether the query of a request, which its signature covers, has this nonce.
+fn has_nonce(parts: &Parts, nonce: ProcessId) -> bool {
+    let expected = format!("nonce={nonce}");
+    let query = parts.uri.query().unwrap_or_default();
+    query.split('&').any(|pair| pair == expected)
+}
+
 /// Checks the signature of a request. The registry checks the anti-replay counter later.
 pub(super) fn verify(
     parts: &Parts,
@@ -182,13 +189,17 @@ pub(super) fn verify(
     let now_ms = wall_ms();
     signature.verify(parts.method.as_str(), path, body, now_ms)?;
 
+    // The previous process, whose counters are lost, may have accepted a request that was signed
+    // before this one started. Once the clock was set back, no timestamp tells such a request from
+    // a new one, so the signer gets a nonce that only a new request can have.
     let started_ms = api.registry.started_ms();
-    if signature.timestamp_ms < started_ms {
-        // The previous process, whose counters are lost, may have accepted the request.
+    let nonce = api.registry.nonce();
+    if signature.timestamp_ms < started_ms && !has_nonce(parts, nonce) {
         return Err(RequestFault::BeforeStart {
             timestamp_ms: signature.timestamp_ms,
             started_ms,
             now_ms,
+            nonce,
         }
         .into());
     }

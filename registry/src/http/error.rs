@@ -1,6 +1,7 @@
 //! Errors as problem documents.
 
 use axolotl_common::{
+    ProcessId,
     registry_api::{Notice, Problem, SignedStopOrNoVoteOrder, problem},
     signed_request::RequestSignatureError,
 };
@@ -153,6 +154,8 @@ pub enum RequestFault {
         started_ms: u64,
         /// Time of the server, milliseconds since 1970.
         now_ms: u64,
+        /// With this value as `nonce` in its query, a request counts as signed after the start.
+        nonce: ProcessId,
     },
     /// No call has this path.
     #[error("{path:?} not found; GET /openapi.json lists the endpoints")]

@@ -12,7 +12,7 @@ use std::{
 };
 
 use axolotl_common::{
-    PublicKey,
+    ProcessId, PublicKey,
     registry_api::NodeState,
     tokens::{TokenDerivationKey, TokenId},
 };
@@ -58,6 +58,7 @@ pub(super) struct UnlockedState {
     pub(super) archiver_pid: AtomicU32,
     pub(super) started_at: Instant,
     pub(super) started_at_unix_ms: u64,
+    pub(super) nonce: ProcessId,
     pub(super) metrics: Metrics,
     pub(super) wake_reconciler: Notify,
     pub(super) wake_recovery: Notify,
@@ -93,6 +94,7 @@ impl UnlockedState {
             archiver_pid: AtomicU32::new(0),
             started_at: Instant::now(),
             started_at_unix_ms: wall_ms(),
+            nonce: ProcessId::generate(),
             metrics: Metrics::new(),
             wake_reconciler: Notify::new(),
             wake_recovery: Notify::new(),

@@ -261,6 +261,7 @@ pub(crate) fn request_faults() -> Vec<Notice> {
             timestamp_ms: 1,
             started_ms: 2,
             now_ms: 3,
+            nonce: axolotl_common::ProcessId([4; 16]),
         },
         RequestFault::NoSuchPath { path: path.clone() },
         RequestFault::Method {

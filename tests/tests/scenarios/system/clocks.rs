@@ -115,6 +115,27 @@ async fn a_registry_with_a_wrong_clock_replaces_nobody() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_registry_that_started_with_its_clock_ahead_heals_once_the_clock_is_set_back()
+-> anyhow::Result<()> {
+    let mut hands = Hands::start(4).await?;
+    let clock = Clock::new(hands.cluster.home().join("clock"))?;
+    clock.set(3_600)?;
+    hands.cluster.kill_registry().await?;
+    hands.cluster.start_registry_by(&clock)?;
+    hands.cluster.wait_healthy(0, AGAIN).await?;
+
+    clock.set(0)?;
+    hands.cluster.wait_healthy(4, AGAIN).await?;
+
+    // A new node is heard too, and takes the seat of one that stops.
+    hands.run("node5")?;
+    hands.cluster.wait_healthy(5, AGAIN).await?;
+    hands.stop(WRONG).await?;
+    votes(&hands, "node5").await?;
+    hands.cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn blocks_continue_after_all_clocks_were_ahead() -> anyhow::Result<()> {
     let mut hands = Hands::start(4).await?;
     let (clock, nodes) = (
