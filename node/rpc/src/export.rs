@@ -40,9 +40,9 @@ const QUEUED_CHUNKS: usize = 4;
 /// The most concurrent block streams; more are refused. It allows for two archives, each with a
 /// live stream and a stale one whose reader vanished unnoticed.
 pub(super) const MAX_BLOCK_STREAMS: usize = 4;
-/// How many used tickets are remembered: far more than can arrive out of order. A ticket that is
-/// older than all of them is refused.
-const REMEMBERED_TICKETS: usize = 64;
+/// How many used tickets are remembered. A ticket that is older than all of them is refused, so they
+/// must reach further back than a clock is set back: at a ticket a minute, these span 11 days.
+pub(super) const REMEMBERED_TICKETS: usize = 16_384;
 
 /// Why a node refuses an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::{Fixture, http::Server};
 use crate::{
     RpcLimits,
-    export::{ExportAdmission, MAX_BLOCK_STREAMS},
+    export::{ExportAdmission, MAX_BLOCK_STREAMS, REMEMBERED_TICKETS},
 };
 
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -133,8 +133,18 @@ async fn a_node_without_blocks_refuses_a_snapshot() {
 #[test]
 fn a_used_ticket_is_refused_even_after_it_left_the_replay_cache() {
     let exports = ExportAdmission::new();
-    assert!((0..500).all(|ms| exports.use_ticket(ms ^ 1)));
-    assert!((0..500).all(|ms| !exports.use_ticket(ms)));
+    let count = 2 * REMEMBERED_TICKETS as u64;
+    assert!((0..count).all(|ms| exports.use_ticket(ms ^ 1)));
+    assert!((0..count).all(|ms| !exports.use_ticket(ms)));
+}
+
+#[test]
+fn after_the_clocks_are_set_back_by_a_day_new_tickets_pass_and_used_ones_do_not() {
+    let exports = ExportAdmission::new();
+    let each_minute = || (0..24 * 60).map(|minute| minute * 60_000);
+    assert!(each_minute().all(|ms| exports.use_ticket(ms)));
+
+    assert!(each_minute().all(|ms| exports.use_ticket(ms + 1) && !exports.use_ticket(ms)));
 }
 
 #[tokio::test]
