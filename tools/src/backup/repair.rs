@@ -83,7 +83,15 @@ impl ArchiveRepairer<'_> {
     async fn attempt(&self, pending: &mut PendingRepair) -> anyhow::Result<bool> {
         let session = self.session;
         let damage = &pending.finding.damage.clone();
-        let has_newer_base = self.newest_base.started_at_unix_secs >= pending.found_at_unix_secs;
+
+        let newest_id = &self.newest_base.id;
+        let first_id = pending
+            .base_at_first_attempt
+            .get_or_insert_with(|| newest_id.clone());
+        let has_newer_base = first_id != newest_id;
+        session.scrub_findings.update(damage, |entry| {
+            entry.base_at_first_attempt = Some(first_id.clone());
+        });
 
         match damage {
             ArchiveDamage::Unreadable(part) => match self.scrub.examine(ArchiveDamage::clone(part))

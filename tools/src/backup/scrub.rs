@@ -63,7 +63,9 @@ impl ScrubThrottle {
 #[derive(Clone)]
 pub(super) struct PendingRepair {
     pub(super) finding: ArchiveScrubFinding,
-    pub(super) found_at_unix_secs: u64,
+    /// The ID of the newest base at the first attempt. Any other base was taken after the finding,
+    /// whatever the clock said.
+    pub(super) base_at_first_attempt: Option<String>,
     pub(super) last_repair_failure: Option<String>,
 }
 
@@ -93,13 +95,9 @@ impl ScrubFindings {
         {
             entry.finding = finding;
         } else if pending.len() < MAX_FINDINGS {
-            let found_at_unix_secs = SystemTime::UNIX_EPOCH
-                .elapsed()
-                .unwrap_or_default()
-                .as_secs();
             pending.push(PendingRepair {
                 finding,
-                found_at_unix_secs,
+                base_at_first_attempt: None,
                 last_repair_failure: None,
             });
         } else {

@@ -486,7 +486,11 @@ async fn a_damaged_snapshot_is_deleted_only_after_its_replacement_is_read_back_i
     assert!(path(&first).exists());
     assert!(repair::repair_pending(&session, &line, &second).await);
 
-    let third = session.take_base().await.unwrap().base;
+    // It counts as newer than the findings, although the clock was set back.
+    let third = Base {
+        started_at_unix_secs: 1,
+        ..session.take_base().await.unwrap().base
+    };
     assert!(!repair::repair_pending(&session, &line, &third).await);
     assert!(pending(&session).is_empty());
     let exists = [&first, &second, &third].map(|base| path(base).exists());
