@@ -60,7 +60,7 @@ impl Cluster {
 
         // Each feature takes its part out of `stored`. The kernel comes last and consumes the rest.
         let mut cluster = Self {
-            maintenance: Maintenance::restored(stored.zone_maintenance.take()),
+            maintenance: Maintenance::restored(stored.zone_maintenance.take(), wall_ms),
             upgrades: Upgrades::restored(
                 stored.upgrade.take(),
                 stored.configured_node_releases.take(),

@@ -74,6 +74,8 @@ pub struct RegistryCore {
     cluster: Cluster,
     recovery: Recovery,
     registry_start_record: StoredRegistryStart,
+    /// The wall clock at the start. The record's time is later if an earlier start's clock was ahead.
+    opened_at_wall_ms: u64,
     next_event_number: u64,
     next_stream_number: u64,
     runtime_listing_memory: RuntimeListingMemory,
@@ -140,6 +142,7 @@ impl RegistryCore {
             settings,
             next_event_number: (start.start_number << NUMBERS_PER_START_BITS) + 1,
             registry_start_record: start,
+            opened_at_wall_ms: at.wall_ms,
             next_stream_number: 1,
             runtime_fault: None,
             signing_fault: None,
@@ -171,7 +174,7 @@ impl RegistryCore {
         self.cluster
             .kernel
             .chain_progress
-            .restore_from_events(events, self.registry_start_record.started_at_ms);
+            .restore_from_events(events, self.opened_at_wall_ms);
 
         if let Some(newest) = events.last() {
             self.skip_event_ids_up_to(newest.id);
@@ -284,6 +287,7 @@ impl RegistryCore {
         handle: impl FnOnce(&mut Self, &mut EffectCollector) -> T,
     ) -> InputOutcome<T> {
         let mut out = EffectCollector::new(at, self.next_event_number);
+        self.cluster.removed_node_data_retention.follow_clock(at);
         self.cluster.maintenance.expire(&mut out);
 
         // The kernel reads a copy of the features' requests to the planner. Both the expiry above

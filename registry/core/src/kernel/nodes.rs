@@ -205,9 +205,8 @@ impl RegisteredNodes {
                 .retain(|directive| !matches!(directive, Directive::Stop { .. }));
         }
 
-        if registered_at.is_some() {
-            node.volatile.last_seen_at = registered_at;
-            node.volatile.last_seen_wall_ms = record.registered_at_ms;
+        if let Some(now) = registered_at {
+            node.volatile.note_call(now, record.registered_at_ms);
         }
         node.record = record;
     }
@@ -347,8 +346,7 @@ impl RegisteredNodes {
     /// Records a heartbeat without a body: the node is alive, and its last report still applies.
     pub fn note_alive(&mut self, now: Now, wall_ms: u64, label: &NodeId) {
         if let Some(node) = self.nodes.get_mut(label) {
-            node.volatile.last_seen_at = Some(now);
-            node.volatile.last_seen_wall_ms = wall_ms;
+            node.volatile.note_call(now, wall_ms);
         }
     }
 
@@ -369,8 +367,7 @@ impl RegisteredNodes {
         let Some(Node { volatile, .. }) = self.nodes.get_mut(&heartbeat.node_id) else {
             return;
         };
-        volatile.last_seen_at = Some(at.monotonic_now);
-        volatile.last_seen_wall_ms = at.wall_ms;
+        volatile.note_call(at.monotonic_now, at.wall_ms);
         volatile.last_reported_head = heartbeat.height;
         volatile.caught_up_since =
             is_caught_up.then(|| volatile.caught_up_since.unwrap_or(at.monotonic_now));
@@ -501,8 +498,10 @@ pub struct VolatileNodeState {
     pub last_seen_at: Option<Now>,
     /// Whether a process of the node that has since exited called this registry process.
     pub has_exited_since_contact: bool,
+    /// When any process of the node last called, or else when this registry process started.
+    pub silent_since: Now,
     /// When the node last registered or sent a heartbeat, in milliseconds since 1970; 0 if it has
-    /// not called this registry process.
+    /// not called this registry process. For reports only, since the clock may be set.
     pub last_seen_wall_ms: u64,
     /// The highest request counter of the node's current incarnation.
     pub highest_request_counter: u64,
@@ -540,11 +539,19 @@ pub struct VolatileNodeState {
 }
 
 impl VolatileNodeState {
+    /// Records a registration or a heartbeat.
+    fn note_call(&mut self, now: Now, wall_ms: u64) {
+        self.last_seen_at = Some(now);
+        self.silent_since = now;
+        self.last_seen_wall_ms = wall_ms;
+    }
+
     /// Returns the state of a node that was read from the store, or has just registered.
     fn new(record: &NodeRecord, registered_at: Option<Now>) -> Self {
         Self {
             last_seen_at: registered_at,
             has_exited_since_contact: false,
+            silent_since: registered_at.unwrap_or_default(),
             last_seen_wall_ms: registered_at.map_or(0, |_| record.registered_at_ms),
             hung_since: None,
             free_disk_bytes: None,

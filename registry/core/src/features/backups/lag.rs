@@ -57,8 +57,12 @@ impl ArchiveLag {
 
         if let Some(block) = progress.newest_restorable_block {
             let is_at_head = block.was_head_of_source_node && block.height >= head;
+            let has_stalled = self.newest_restorable_height == Some(block.height);
             let block_age = if is_at_head {
                 Duration::ZERO
+            } else if has_stalled {
+                // Go on counting. A timestamp that is ahead of the clock would hide the stall.
+                Duration::MAX
             } else {
                 Duration::from_millis(at.wall_ms)
                     .saturating_sub(Duration::from_secs(block.timestamp))

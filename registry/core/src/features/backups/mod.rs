@@ -250,7 +250,8 @@ impl Backups {
             .as_ref()
             .or(self.newest.state_only.as_ref());
         let is_overdue = counted_backup.map_or(rules.is_overdue_without_backup, |backup| {
-            let age_ms = now_ms.saturating_sub(backup.started_ms);
+            // A backup that was dated by a clock far ahead must not count as new until that date.
+            let age_ms = now_ms.abs_diff(backup.started_ms);
             u128::from(age_ms) > rules.max_age.as_millis()
         });
         let overdue = is_overdue.then(|| BackupWarning::BackupOverdue {

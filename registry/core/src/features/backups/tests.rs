@@ -63,6 +63,9 @@ fn a_backup_is_overdue_once_the_last_one_started_longer_ago_than_the_maximum_age
         (&none, required, 0, true),
         (&one, required, 105, false),
         (&one, required, 106, true),
+        // The clock was set back.
+        (&one, required, 99, false),
+        (&one, required, 10, true),
         (&one, BackupRules::DEFAULT, 136, false),
         (&one, BackupRules::DEFAULT, 137, true),
         (&one, BackupRules::OFF, 1_000_000, false),

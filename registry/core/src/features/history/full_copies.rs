@@ -27,7 +27,7 @@ use crate::{
         state::KernelState,
     },
     mutant,
-    types::{effect::ClockReadings, instance::InstanceOrigin},
+    types::instance::InstanceOrigin,
 };
 
 /// Another node is designated when a full copy has been silent for this long. A designation is
@@ -161,7 +161,7 @@ fn has_room(state: &KernelState, node: &Node, heartbeat: &Heartbeat, now: Now) -
 pub(crate) fn next_designee(
     state: &KernelState,
     verdicts: &LivenessVerdicts,
-    at: ClockReadings,
+    now: Now,
 ) -> Option<NodeId> {
     let staying = || state.nodes.all().values().filter(|node| stays(state, node));
 
@@ -171,14 +171,13 @@ pub(crate) fn next_designee(
     }
 
     let is_present = |node: &&Node| {
-        let silent =
-            Duration::from_millis(at.wall_ms.saturating_sub(node.volatile.last_seen_wall_ms));
+        let silent = now.saturating_sub(node.volatile.silent_since);
         let key = &node.record.public_key;
         let is_replaced =
             state.membership.has_named(key) && !state.membership.has_or_gets_seat(key);
         let is_down = is_in_state(verdicts, node, NodeState::Failed)
             || is_in_state(verdicts, node, NodeState::Stopped);
-        silent.min(at.monotonic_now) < ABSENCE_TIMEOUT && !(is_replaced && is_down)
+        silent < ABSENCE_TIMEOUT && !(is_replaced && is_down)
     };
     let zones_of_copies: Vec<_> = staying()
         .filter(|node| is_designated(node))
@@ -198,7 +197,7 @@ pub(crate) fn next_designee(
         let is_eligible = !is_designated(node)
             && is_in_state(verdicts, node, NodeState::Healthy)
             && (has_seat || !has_budget)
-            && has_room(state, node, heartbeat, at.monotonic_now);
+            && has_room(state, node, heartbeat, now);
 
         let zone = state.zone_of(&node.record);
         let copies_in_zone = zones_of_copies

@@ -78,9 +78,7 @@ pub(crate) fn review(
             .iter()
             .filter_map(|offer| offer.offered_blocks.as_ref())
             .any(|blocks| blocks.contains(first_block));
-    while has_source
-        && let Some(node) = full_copies::next_designee(state, &verdicts, out.input_time)
-    {
+    while has_source && let Some(node) = full_copies::next_designee(state, &verdicts, now) {
         let record = NodeRecord {
             is_designated_full_history_node: true,
             ..state.nodes.all()[&node].record.clone()

@@ -17,6 +17,8 @@ use crate::{
 /// The delay before a failed step on retained data is retried. It is long, because nothing waits
 /// for the step.
 const STEP_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// The two clocks are not read at the same instant, so a smaller difference means nothing.
+const CLOCK_JITTER: Duration = Duration::from_secs(1);
 
 /// The retained data of removed nodes.
 #[derive(Clone, Debug)]
@@ -55,17 +57,38 @@ impl DataRetention {
     }
 
     fn insert(&mut self, data: KeptData, at: ClockReadings) {
-        let since_removal =
-            Duration::from_millis(at.wall_ms.saturating_sub(data.removed_at_unix_ms));
-        let lifetime = data.lifetime(self.keep_replaced_data_for);
-        let until = at.monotonic_now + lifetime.saturating_sub(since_removal);
+        // A change of an entry keeps its age, because the wall clock may have been set since.
+        let age = self
+            .retained_by_node
+            .get(&data.node)
+            .filter(|earlier| earlier.stored.removed_at_unix_ms == data.removed_at_unix_ms)
+            .map_or_else(|| DataAge::of(&data, at), |earlier| earlier.age);
 
         let kept = RetainedEntry {
+            keep_until: age.reaches(data.lifetime(self.keep_replaced_data_for)),
+            age,
             stored: data,
-            keep_until: until,
             retry_at: at.monotonic_now,
         };
         self.retained_by_node.insert(kept.stored.node.clone(), kept);
+    }
+
+    /// Corrects the ages that were read from a wall clock that was ahead, and has been set back
+    /// since. The data would otherwise be erased early.
+    pub(crate) fn follow_clock(&mut self, at: ClockReadings) {
+        for kept in self.retained_by_node.values_mut() {
+            let since_loaded = at.monotonic_now.saturating_sub(kept.age.loaded_at);
+            let by_clock = DataAge::of(&kept.stored, at)
+                .when_loaded
+                .saturating_sub(since_loaded);
+
+            if by_clock + CLOCK_JITTER < kept.age.when_loaded {
+                kept.age.when_loaded = by_clock;
+                kept.keep_until = kept
+                    .age
+                    .reaches(kept.stored.lifetime(self.keep_replaced_data_for));
+            }
+        }
     }
 
     pub(crate) fn all(&self) -> &BTreeMap<NodeId, RetainedEntry> {
@@ -152,4 +175,27 @@ pub struct RetainedEntry {
     pub keep_until: Now,
     /// A failed step is not retried before this time.
     pub retry_at: Now,
+    age: DataAge,
+}
+
+/// The time since a node's removal. The wall clock only supplies the part before this process knew
+/// of the data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct DataAge {
+    loaded_at: Now,
+    when_loaded: Duration,
+}
+
+impl DataAge {
+    fn of(data: &KeptData, at: ClockReadings) -> Self {
+        Self {
+            loaded_at: at.monotonic_now,
+            when_loaded: Duration::from_millis(at.wall_ms.saturating_sub(data.removed_at_unix_ms)),
+        }
+    }
+
+    /// Returns when the data is this old.
+    fn reaches(self, age: Duration) -> Now {
+        self.loaded_at + age.saturating_sub(self.when_loaded)
+    }
 }

@@ -1,5 +1,6 @@
 //! Full copies, permits to prune, and the forecast for nodes that share a disk.
 
+mod clocks;
 mod copies;
 mod floor;
 
@@ -43,6 +44,8 @@ const GIB: u64 = 1 << 30;
 struct Network {
     state: Cluster,
     now: Now,
+    /// The wall clock at the registry's start, by its present setting.
+    start_wall_ms: u64,
     beats: Vec<Heartbeat>,
     stored: StoreContents,
     /// The offers in the answer to the last heartbeat.
@@ -80,6 +83,7 @@ impl Network {
         Self {
             state,
             now: AT,
+            start_wall_ms: 0,
             beats,
             stored: StoreContents::default(),
             offers: Vec::new(),
@@ -108,7 +112,8 @@ impl Network {
     /// Lets nodes report ten seconds later. Returns the directives that they get.
     fn round(&mut self, nodes: &[u8]) -> Vec<(u8, Directive)> {
         self.now += Duration::from_secs(10);
-        let (now, wall_ms) = (self.now, self.now.as_millis() as u64);
+        let now = self.now;
+        let wall_ms = self.start_wall_ms + now.as_millis() as u64;
         let recovery = Recovery::new(
             StoreContents::default().recovery(),
             self.state.kernel.rules.timings,
@@ -122,7 +127,7 @@ impl Network {
         );
         for i in nodes {
             let beat = &mut self.beats[usize::from(*i) - 1];
-            beat.sequence_number = wall_ms;
+            beat.sequence_number = now.as_millis() as u64;
             heartbeats::heartbeat(
                 &mut self.state.kernel,
                 now,
@@ -272,6 +277,23 @@ fn full_history_nodes_are_chosen_by_disk_budget_zone_and_the_blocks_that_they_ho
         change(&mut network);
         network.round(&ALL);
         assert_eq!(network.designated(), expected, "{case}");
+    }
+}
+
+#[test]
+fn a_silent_full_history_node_gets_a_successor_after_ten_minutes_however_the_clock_is_set() {
+    const DAY_MS: u64 = 86_400_000;
+    for set_to_ms in [0, 2 * DAY_MS] {
+        let mut network = Network::pruning();
+        network.start_wall_ms = DAY_MS;
+        (0..60).for_each(|_| _ = network.round(&ALL));
+
+        network.start_wall_ms = set_to_ms;
+        (0..59).for_each(|_| _ = network.round(&[2, 3, 4, 5]));
+        assert_eq!(network.designated(), [1, 2], "{set_to_ms}");
+
+        network.round(&[2, 3, 4, 5]);
+        assert_eq!(network.designated(), [1, 2, 3], "{set_to_ms}");
     }
 }
 

@@ -40,11 +40,16 @@ use crate::{
 pub struct Maintenance {
     reservation: Option<Reservation>,
     last_requested_at: Now,
+    /// When the reservation expires. By the wall clock, a correction would end it at once, or keep
+    /// the zone from healing for too long.
+    expires_at: Now,
 }
 
 impl Maintenance {
-    pub(crate) fn restored(reservation: Option<Reservation>) -> Self {
+    pub(crate) fn restored(reservation: Option<Reservation>, wall_ms: u64) -> Self {
+        let time_left = reservation.as_ref().map(|stored| stored.time_left(wall_ms));
         Self {
+            expires_at: time_left.unwrap_or_default(),
             reservation,
             // Every report that this process receives is newer than the request.
             last_requested_at: Now::ZERO,
@@ -94,7 +99,15 @@ impl Maintenance {
 
     /// Stores an operator's request. Earlier reports no longer count.
     pub(crate) fn request(&mut self, reservation: Reservation, out: &mut EffectCollector) {
-        self.last_requested_at = out.input_time.monotonic_now;
+        let at = out.input_time;
+        self.last_requested_at = at.monotonic_now;
+
+        // Only a new or renewed reservation has another expiry.
+        let known_expiry = self.reservation().map(|known| known.expires_at_unix_ms);
+        if known_expiry != Some(reservation.expires_at_unix_ms) {
+            self.expires_at = at.monotonic_now + reservation.time_left(at.wall_ms);
+        }
+
         self.put(Some(reservation), out);
     }
 
@@ -107,7 +120,7 @@ impl Maintenance {
     /// Lets the reservation expire if its time has come.
     pub(crate) fn expire(&mut self, out: &mut EffectCollector) {
         let due = self.reservation().filter(|reservation| {
-            !reservation.is_expired && out.input_time.wall_ms >= reservation.expires_at_unix_ms
+            !reservation.is_expired && out.input_time.monotonic_now >= self.expires_at
         });
         if let Some(mut reservation) = due.cloned() {
             let zone = reservation.zone.clone();

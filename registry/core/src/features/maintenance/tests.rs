@@ -287,6 +287,24 @@ fn a_maintenance_window_survives_a_registry_restart_and_expires_with_a_warning()
 }
 
 #[test]
+fn a_maintenance_window_lasts_as_long_as_requested_however_the_clock_is_set() {
+    for step_ms in [-900_000, 86_400_000] {
+        let mut disk = disk();
+        let mut site = site(&mut disk, &USUAL);
+        assert_eq!(request(&mut site, 3, 60, false), "maintenance_started");
+        site.life.at.wall_ms = site.life.at.wall_ms.strict_add_signed(step_ms);
+
+        // No heartbeats, because the site derives their counters from the wall clock.
+        for (seconds, has_expired) in [(55, false), (10, true)] {
+            site.life.at.monotonic_now += std::time::Duration::from_secs(seconds);
+            site.life.at.wall_ms += seconds * 1_000;
+            let is_expired = phase(&mut site) == Some(MaintenancePhase::Expired);
+            assert_eq!(is_expired, has_expired, "{step_ms} ms, {seconds} s");
+        }
+    }
+}
+
+#[test]
 fn maintenance_can_end_although_its_machine_was_removed_or_wiped() {
     for is_wiped in [false, true] {
         let mut disk = disk();

@@ -1,10 +1,10 @@
 //! Maintenance of a zone: the stored reservation, its events, and why it is refused or waits.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use axolotl_common::{
     Epoch, NodeId, Zone,
-    registry_api::{EventKind, Notice},
+    registry_api::{EventKind, MAX_MAINTENANCE_S, Notice},
 };
 use serde::{Deserialize, Serialize};
 use strum::{IntoStaticStr, VariantNames};
@@ -43,6 +43,14 @@ pub struct Reservation {
     /// Replicas of the registry that were alive at the start.
     #[serde(rename = "replicas")]
     pub registry_replicas_at_start: usize,
+}
+
+impl Reservation {
+    /// Returns the time until the expiry. A clock that was set back cannot stretch it without bound.
+    pub(super) fn time_left(&self, wall_ms: u64) -> Duration {
+        let by_clock = Duration::from_millis(self.expires_at_unix_ms.saturating_sub(wall_ms));
+        by_clock.min(Duration::from_secs(MAX_MAINTENANCE_S))
+    }
 }
 
 /// A step of a maintenance, or the answer to a call that changes nothing.

@@ -12,7 +12,7 @@ pub(crate) fn label(node: u8) -> NodeId {
 }
 
 pub(crate) struct Site<'a> {
-    life: Life<'a>,
+    pub(crate) life: Life<'a>,
     /// The count of starts of each node that runs.
     pub(crate) running: BTreeMap<u8, u64>,
     /// The epoch that the nodes report.

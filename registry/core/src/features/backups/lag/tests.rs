@@ -41,6 +41,7 @@ fn lag_is_the_time_since_the_archive_was_last_complete() {
         ("a dead archiver", 300, None, 120),
         ("a clock ahead", 310, Some(block(10, u64::MAX, false)), 0),
         ("dead again", 350, None, 40),
+        ("a stall ahead", 360, Some(block(10, u64::MAX, false)), 50),
     ] {
         let now = at(second).monotonic_now;
         archive.start(now);

@@ -1,7 +1,7 @@
 //! Incidents of a core whose validators send heartbeats.
 
 use axolotl_common::{
-    NodeId,
+    Epoch, Height, NodeId,
     registry_api::{ClientImpact, IncidentStage, Resolution, SampleTimeRange},
 };
 use serde_json::json;
@@ -12,6 +12,10 @@ use crate::inputs::{
         cluster::{Cluster, disk},
         *,
     },
+};
+use crate::types::{
+    cluster_event::ClusterEvent,
+    effect::{Effect, EffectCollector},
 };
 
 fn impact(longest_wait_ms: Option<u32>, complete: bool) -> Option<ClientImpact> {
@@ -158,4 +162,34 @@ fn the_current_epoch_is_logged_again_if_the_event_log_has_another_validator_set(
     cluster.life.reconcile(&mut cluster.machine).unwrap();
     (0..4).for_each(|_| cluster.without_the_last(None));
     assert_eq!(cluster.incident().failed_nodes, [NodeId::numbered(4)]);
+}
+
+#[test]
+fn an_earlier_start_with_a_clock_ahead_does_not_lengthen_a_halt() {
+    let mut disk = disk();
+    let mut cluster = Cluster::start(&mut disk);
+    let halted_at = cluster.life.at;
+    let mut out = EffectCollector::new(halted_at, 1_000);
+    out.event(&ClusterEvent::BlocksStopped {
+        epoch: Epoch(0),
+        last_block_height: Height(7),
+        last_block_age_s: 20,
+    });
+    cluster.events.extend(
+        out.finish()
+            .0
+            .into_iter()
+            .filter_map(|effect| match effect {
+                Effect::Event(event) => Some(event),
+                _ => None,
+            }),
+    );
+
+    for later_ms in [86_400_000, 10_000] {
+        cluster.life.at.wall_ms = halted_at.wall_ms + later_ms;
+        cluster.restart_registry();
+    }
+
+    let halt = cluster.life.core.state().chain_progress.halt().unwrap();
+    assert_eq!(halt.seconds_without_block, 30);
 }
