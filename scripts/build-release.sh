@@ -11,7 +11,7 @@ Usage: ./scripts/build-release.sh COMMIT
 Prints the path of that commit's program. Builds it first, with the commit's own lock file, unless
 ~/.cache/axolotl/releases has it. docs/upgrades.md lists the commits of the releases.
 
-  TESTED_PROGRAM=$(./scripts/build-release.sh 9baa8710) ./scripts/test.sh --system lifetime::
+  TESTED_PROGRAM=$(./scripts/build-release.sh 59c7b039) ./scripts/test.sh --system lifetime::
 TEXT
 }
 

@@ -2,16 +2,10 @@
 //!
 //! A home names the default ports and the pids of its time. Each test therefore runs in network and pid namespaces of its own.
 //!
-//! `tests/releases` holds files of each release. They are named after its commit and never change:
-//!
-//! | File | Content | Test |
-//! |---|---|---|
-//! | `chain-COMMIT.tar.gz` or `.tar.xz` | a home after a contract call and a replacement, with throwaway keys and `answers.json` | `./scripts/test.sh --system releases::` |
-//! | `chain-d929e6dd-owned.tar.gz` | an owned chain with a pending proposal, its settings files, and its store in etcd | the same |
-//! | `surface-COMMIT.txt` | one line per name in the interface | `./scripts/test.sh released_interface` |
-//!
-//! From 0.3 on, a home includes a backup, and from 0.4 on a continuous archive; the tests restore both. No Docker volumes are
-//! archived: the container test fills volumes from the home of 0.1.
+//! `tests/releases/README.md` says what each file holds.
+
+mod particular;
+mod restored;
 
 use std::{
     fs,
@@ -278,6 +272,11 @@ async fn a_chain_created_by_release_9baa8710_opens_and_heals() -> anyhow::Result
     isolated("9baa8710", opens_and_heals).await
 }
 
+#[tokio::test]
+async fn a_chain_created_by_release_59c7b039_opens_and_heals() -> anyhow::Result<()> {
+    isolated("59c7b039", opens_and_heals).await
+}
+
 /// Restores a backup of a release, which must answer as the chain did, and hold the block with the hash `last`.
 async fn restores_and_continues(
     release: &str,
@@ -319,6 +318,12 @@ async fn the_archive_of_9baa8710_restores_to_its_last_block() -> anyhow::Result<
     restores_and_continues("9baa8710", "archive", Some(last)).await
 }
 
+#[tokio::test]
+async fn the_archive_of_59c7b039_restores_to_its_last_block() -> anyhow::Result<()> {
+    let last = "0x2c3c234e9a6b73e6cdd6aaccfa8126458b84efa7bb954369e8e231fed340a000";
+    restores_and_continues("59c7b039", "archive", Some(last)).await
+}
+
 async fn archive_continues_without_an_alarm(release: &str) -> anyhow::Result<()> {
     isolated(release, async |home| {
         home.shell("BACKUP_URL=archive BACKUP_PASSWORD_FILE=backup.pass axolotl up --detach --home .").await?;
@@ -348,6 +353,16 @@ async fn the_archive_of_3108214b_continues_without_an_alarm() -> anyhow::Result<
 #[tokio::test]
 async fn the_archive_of_9baa8710_continues_without_an_alarm() -> anyhow::Result<()> {
     archive_continues_without_an_alarm("9baa8710").await
+}
+
+#[tokio::test]
+async fn the_archive_of_59c7b039_continues_without_an_alarm() -> anyhow::Result<()> {
+    archive_continues_without_an_alarm("59c7b039").await
+}
+
+#[tokio::test]
+async fn a_backup_of_59c7b039_restores() -> anyhow::Result<()> {
+    restores_and_continues("59c7b039", "backups", None).await
 }
 
 #[tokio::test]
