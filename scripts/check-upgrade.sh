@@ -8,7 +8,7 @@ set -euo pipefail
 
 usage() {
     cat <<'TEXT'
-Usage: ./scripts/check-upgrade.sh [--rate N] OLD [NEW]
+Usage: ./scripts/check-upgrade.sh [--rate N] [--unraised] OLD [NEW]
 
 Upgrades a loaded chain from OLD to NEW, and rolls it back. Each is a program, or a commit that
 build-release.sh builds. OLD must be release 0.6 or later. NEW defaults to this checkout's program.
@@ -27,13 +27,15 @@ It exits with 1, and prints the cause and the end of each log, unless:
 
 It takes about three minutes, in namespaces and a temporary directory that end with it.
 
-  --rate N  transfers a second, 1 to 100 (default: 5); gateways and follower get as many reads
+  --rate N    transfers a second, 1 to 100 (default: 5); gateways and follower get as many reads
+  --unraised  use a chain that never raised oldest-release, and so keeps the formats of release 0.5
+              (default: a new chain of OLD)
 
 Environment:
   AXOLOTL_BIN  directory with the default NEW, built elsewhere (default: build it here)
   TMPDIR       where the chain is stored
 
-  ./scripts/check-upgrade.sh 9baa8710
+  ./scripts/check-upgrade.sh 59c7b039
 TEXT
 }
 
@@ -54,6 +56,7 @@ program_of() { # PROGRAM_OR_COMMIT
 }
 
 rate=5
+chain=new
 releases=()
 while (($#)); do
     case $1 in
@@ -66,6 +69,7 @@ while (($#)); do
         [[ $rate =~ ^([1-9][0-9]?|100)$ ]] || refuse "--rate $rate: expected 1 to 100"
         shift
         ;;
+    --unraised) chain=unraised ;;
     -*) refuse "unknown argument: $1" ;;
     *) releases+=("$1") ;;
     esac
@@ -84,4 +88,4 @@ else
     new=$program
 fi
 
-run_in_namespaces env "PYTHONPATH=$repository/scripts/lib" python3 -B -m upgrade "$old" "$new" "$rate"
+run_in_namespaces env "PYTHONPATH=$repository/scripts/lib" python3 -B -m upgrade "$old" "$new" "$rate" "$chain"

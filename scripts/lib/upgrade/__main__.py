@@ -1,4 +1,4 @@
-"""Upgrades a loaded chain and rolls it back. scripts/check-upgrade.sh passes OLD, NEW and the rate."""
+"""Upgrades a loaded chain and rolls it back. scripts/check-upgrade.sh passes OLD, NEW, the rate and the kind of chain."""
 
 import filecmp
 import shutil
@@ -86,6 +86,10 @@ class Run:
         nodes = set(status()["nodes"])
         require(nodes == self.nodes, f"the nodes {sorted(self.nodes)} have become {sorted(nodes)}")
 
+        if self.site.is_unraised:
+            oldest_release = status()["params"]["in_force"].get("oldest_release")
+            require(oldest_release is None, f"oldest-release has become {oldest_release}")
+
         self.check_receipts()
 
     def check_receipts(self) -> None:
@@ -155,12 +159,12 @@ def upgrade_and_roll_back(site: Site, load: Load, old: Release, new: Release) ->
 
 
 def main() -> None:
-    old_program, new_program, rate = sys.argv[1:]
+    old_program, new_program, rate, kind = sys.argv[1:]
     load = Load(int(rate))
 
     options = Options(driver=Path(new_program), scale=1, accounts=0, cache=Path())
     with new_chain(Path(old_program), options, {}) as chain:
-        site = Site(chain, load.check)
+        site = Site(chain, load.check, is_unraised=kind == "unraised")
         old = Release("old", chain.program)
         try:
             upgrade_and_roll_back(site, load, old, install(Path(new_program), old))

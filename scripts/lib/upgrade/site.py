@@ -51,6 +51,7 @@ class Site:
     chain: Chain
     # Raises if something has failed in the background, so that no wait outlasts a failure.
     check_background: Callable[[], None]
+    is_unraised: bool
     services: dict[str, subprocess.Popen[bytes]] = field(default_factory=dict)
 
     @property
@@ -60,6 +61,10 @@ class Site:
     @property
     def password(self) -> Path:
         return self.chain.directory / "backup.pass"
+
+    @property
+    def template(self) -> Path:
+        return self.chain.directory / "template.json"
 
     def run(self, release: Release, *arguments: object) -> str:
         return self.chain.run(*arguments, program=release.program, timeout_s=STEP_TIMEOUT_S)
@@ -86,6 +91,8 @@ class Site:
         self.chain.home.mkdir()
         self.password.touch(0o600)
         self.password.write_text("the password of a throwaway archive\n")
+        if self.is_unraised:
+            self._write_unraised_template(release)
 
         self.start_registry(release)
         self.wait("the validators", lambda: require(is_settled(), "some do not vote"))
@@ -102,6 +109,9 @@ class Site:
             "BACKUP_EVERY": BASE_INTERVAL,
             "BACKUP_KEEP": str(KEPT_BASES),
         }
+        if self.is_unraised:
+            settings["GENESIS_TEMPLATE_FILE"] = str(self.template)
+
         self._spawn("registry", release, ["registry", "serve"], settings)
         self.wait("the registry", status)
 
@@ -163,6 +173,13 @@ class Site:
             if "data" not in name.parts:
                 lines += [f"== {name}", *log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:]]
         return "\n".join(lines)
+
+    def _write_unraised_template(self, release: Release) -> None:
+        """A chain gets no oldest release if its template allows 0.5, which knows neither of these fields."""
+        template = json.loads(self.run(release, "genesis", "template", "--chain-id", 4242, "--dev"))
+        template["axolotl"].pop("developmentMode", None)
+        template["axolotl"]["compactStorage"] = False
+        self.template.write_text(json.dumps(template))
 
     def _spawn(self, name: str, release: Release, arguments: list[str], settings: dict[str, str]) -> None:
         with (self.chain.home / f"{name}.log").open("a") as log:

@@ -14,10 +14,11 @@ exit 1
 "#;
 
 /// Runs the script from this program to `new`. It must leave no file behind.
-async fn check_upgrade(new: &Path) -> anyhow::Result<Output> {
+async fn check_upgrade(new: &Path, flags: &[&str]) -> anyhow::Result<Output> {
     let temporary = tempfile::tempdir()?;
     let output = Command::new(binaries::repository().join("scripts/check-upgrade.sh"))
         .args(["--rate", "2"])
+        .args(flags)
         .arg(binaries::axolotl()?)
         .arg(new)
         .env("TMPDIR", temporary.path())
@@ -32,13 +33,23 @@ async fn check_upgrade(new: &Path) -> anyhow::Result<Output> {
     Ok(output)
 }
 
-#[tokio::test]
-async fn a_loaded_chain_is_upgraded_and_rolled_back() -> anyhow::Result<()> {
-    let output = check_upgrade(&binaries::axolotl()?).await?;
+async fn passes_with(flags: &[&str]) -> anyhow::Result<()> {
+    let output = check_upgrade(&binaries::axolotl()?, flags).await?;
 
     ensure!(output.status.success(), "{}", output.status);
     ensure!(String::from_utf8(output.stdout)?.contains("Passed: "));
     Ok(())
+}
+
+#[tokio::test]
+async fn a_loaded_chain_is_upgraded_and_rolled_back() -> anyhow::Result<()> {
+    passes_with(&[]).await
+}
+
+#[tokio::test]
+async fn a_chain_that_never_raised_its_oldest_release_is_upgraded_and_rolled_back()
+-> anyhow::Result<()> {
+    passes_with(&["--unraised"]).await
 }
 
 #[tokio::test]
@@ -48,7 +59,7 @@ async fn a_broken_program_fails_the_check_with_its_cause() -> anyhow::Result<()>
     fs::write(&broken, BROKEN_PROGRAM)?;
     fs::set_permissions(&broken, fs::Permissions::from_mode(0o755))?;
 
-    let output = check_upgrade(&broken).await?;
+    let output = check_upgrade(&broken, &[]).await?;
 
     ensure!(output.status.code() == Some(1), "{}", output.status);
     ensure!(String::from_utf8(output.stderr)?.contains("this program is broken"));
