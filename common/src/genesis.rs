@@ -10,6 +10,7 @@
 //! refuses to seal, because the chain may still be alive. On a healthy chain, either blocks or
 //! heartbeats between the validators must renew the veto before it expires.
 
+mod changeable;
 mod development;
 mod excerpt;
 mod template;
@@ -230,9 +231,12 @@ impl ConsensusTiming {
 
     /// Returns the time without a block after which the chain counts as halted: the interval
     /// between empty blocks, plus five times the longest timeout but at least [`MIN_HALT_MS`].
-    pub fn halt_threshold(&self, empty_block_interval_ms: u64) -> Duration {
+    pub fn halt_threshold(&self) -> Duration {
         let tolerated_delay_ms = self.max_timeout_ms.saturating_mul(5).max(MIN_HALT_MS);
-        Duration::from_millis(empty_block_interval_ms.saturating_add(tolerated_delay_ms))
+        Duration::from_millis(
+            self.empty_block_interval_ms
+                .saturating_add(tolerated_delay_ms),
+        )
     }
 
     /// Returns whether validators exchange heartbeats between blocks. Releases without heartbeats
@@ -294,7 +298,8 @@ pub const DEFAULT_BASE_FEE_FLOOR: u64 = 1_000_000_000;
 /// The field of the `axolotl` object that bounds the base fee.
 pub const FEE_MULTIPLE_FIELD: &str = "maxBaseFeeMultiple";
 
-/// The `axolotl` object of a genesis document.
+/// The `axolotl` object of a genesis document. The fields that epoch records can change are private:
+/// see [`GenesisDocument::initial_params`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, utoipa::ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct AxolotlGenesis {
@@ -328,7 +333,7 @@ pub struct AxolotlGenesis {
     pub unapproved_change_delay_ms: Option<u64>,
     /// Timeouts and block intervals.
     #[serde(default)]
-    pub timing: ConsensusTiming,
+    timing: ConsensusTiming,
     /// Number of blocks after which the next validator leads.
     #[serde(default = "default_leader_term_blocks")]
     pub leader_term_blocks: u64,
@@ -343,7 +348,7 @@ pub struct AxolotlGenesis {
     pub min_leader_term_blocks: Option<u64>,
     /// Largest encoded block, bytes.
     #[serde(default = "default_max_block_bytes")]
-    pub max_block_bytes: u64,
+    max_block_bytes: u64,
     /// Limit on the bytes of logs in a block. A log counts 20 bytes, 32 for each topic, and its
     /// data. If absent, as on chains of earlier releases, only gas limits the logs.
     #[serde(
@@ -354,12 +359,12 @@ pub struct AxolotlGenesis {
     pub max_log_bytes_per_block: Option<u64>,
     /// Lowest base fee, wei. At 0 gas is free: the base fee is 0 in every block, however full.
     #[serde(default = "default_base_fee_floor")]
-    pub base_fee_floor: u64,
+    base_fee_floor: u64,
     /// Highest base fee, as a multiple of the floor: 1 is a fixed fee. If absent, the base fee of
     /// EIP-1559 has no upper bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<u64>)]
-    pub max_base_fee_multiple: Option<NonZeroU64>,
+    max_base_fee_multiple: Option<NonZeroU64>,
     /// Whether a transaction may lack a chain id (EIP-155). Tools use such transactions to deploy a
     /// contract at the same address on every chain. They can be replayed here from other chains.
     #[serde(
@@ -374,7 +379,7 @@ pub struct AxolotlGenesis {
         default,
         skip_serializing_if = "std::ops::Not::not"
     )]
-    pub requires_account_roles: bool,
+    requires_account_roles: bool,
     /// The contract whose `transactionAllowed` must permit each transaction. It needs an oldest
     /// release of 0.7.
     #[serde(
@@ -382,7 +387,7 @@ pub struct AxolotlGenesis {
         default,
         skip_serializing_if = "Option::is_none"
     )]
-    pub account_rules_contract: Option<AccountAddress>,
+    account_rules_contract: Option<AccountAddress>,
     /// Whether the authority signs the short form of records and directives. Releases before 0.6
     /// refuse a genesis with this field.
     #[serde(
@@ -390,7 +395,7 @@ pub struct AxolotlGenesis {
         default,
         skip_serializing_if = "std::ops::Not::not"
     )]
-    pub authority_signs_short_form: bool,
+    authority_signs_short_form: bool,
     /// Whether nodes compress blocks and shorten their index from the start. No rule of the chain
     /// depends on it. Releases before 0.6 refuse a genesis with this field.
     #[serde(
@@ -406,21 +411,21 @@ pub struct AxolotlGenesis {
         default,
         skip_serializing_if = "Option::is_none"
     )]
-    pub oldest_allowed_release: Option<OldestRelease>,
+    oldest_allowed_release: Option<OldestRelease>,
     /// Largest contract that can be deployed, bytes; init code may be twice as long. By default
     /// 24,576 (EIP-170).
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub max_code_bytes: Option<u64>,
+    max_code_bytes: Option<u64>,
     /// Largest encoded transaction, bytes. By default 131,072.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub max_transaction_bytes: Option<u64>,
+    max_transaction_bytes: Option<u64>,
     /// The `miner` of every block, which receives base fees, tips and the reward. If absent, base
     /// fees are burned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub fee_recipient: Option<AccountAddress>,
+    fee_recipient: Option<AccountAddress>,
     /// Ether that each block creates for its `miner`, wei.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub block_reward: Option<Wei>,
+    block_reward: Option<Wei>,
     /// Whether nodes index addresses and keep state for a day, unless their settings say otherwise.
     /// No rule of the chain depends on it. Release 0.2 refuses a genesis with this field.
     #[serde(
@@ -495,7 +500,7 @@ pub fn text_after_accounts(document: &Value) -> Option<String> {
     Some(text)
 }
 
-/// A genesis document whose `axolotl_section` object has been read and checked.
+/// A genesis document whose `axolotl` object has been read and checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GenesisDocument {
     json: Value,

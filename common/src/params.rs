@@ -21,6 +21,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+pub(crate) use self::values::Quantity;
 pub use self::{
     administrators::{AdministratorChanges, MAX_ADMINISTRATORS},
     check::{GenesisOnlyParams, ParamsFault, ParamsWarning},
@@ -29,7 +30,7 @@ pub use self::{
     values::{AccountAddress, MaxBaseFeeMultiple, ParseFeeMultipleError, Wei},
 };
 use crate::{
-    genesis::{ConsensusTiming, DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES, GenesisDocument},
+    genesis::{ConsensusTiming, DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES},
     limits::{DEFAULT_GAS_LIMIT, DEFAULT_MAX_CODE_BYTES, DEFAULT_MAX_TRANSACTION_BYTES},
 };
 
@@ -112,40 +113,6 @@ impl Default for ChainParams {
 }
 
 impl ChainParams {
-    /// Returns the parameters that a chain starts with. A missing or malformed gas limit is
-    /// returned as 0; the ledger refuses such a document.
-    pub fn of_genesis(document: &GenesisDocument) -> Self {
-        let axolotl = document.axolotl();
-        let default = Self::default();
-        let gas_limit = document
-            .value()
-            .get("gasLimit")
-            .and_then(|value| values::Quantity::deserialize(value).ok())
-            .and_then(|quantity| u64::try_from(quantity.0).ok())
-            .unwrap_or(0);
-
-        Self {
-            gas_limit,
-            max_block_bytes: axolotl.max_block_bytes,
-            max_transaction_bytes: axolotl
-                .max_transaction_bytes
-                .unwrap_or(default.max_transaction_bytes),
-            max_code_bytes: axolotl.max_code_bytes.unwrap_or(default.max_code_bytes),
-            base_fee_floor: axolotl.base_fee_floor,
-            max_base_fee_multiple: axolotl.max_base_fee_multiple,
-            min_block_interval_ms: axolotl.timing.min_block_interval_ms,
-            empty_block_interval_ms: axolotl.timing.empty_block_interval_ms,
-            fee_recipient: axolotl.fee_recipient.and_then(AccountAddress::non_zero),
-            block_reward: axolotl.block_reward.unwrap_or_default(),
-            requires_account_roles: axolotl.requires_account_roles,
-            account_rules_contract: axolotl
-                .account_rules_contract
-                .and_then(AccountAddress::non_zero),
-            authority_signs_short_form: axolotl.authority_signs_short_form,
-            oldest_allowed_release: axolotl.oldest_allowed_release,
-        }
-    }
-
     /// Returns these parameters with an update applied. No update can switch permissions or short
     /// signatures off, or lower the oldest release.
     #[must_use]
@@ -222,7 +189,7 @@ impl ChainParams {
     }
 
     /// Returns the timing of the genesis, with its block intervals replaced by these parameters.
-    pub fn timing(&self, genesis_timing: &ConsensusTiming) -> ConsensusTiming {
+    pub(crate) fn timing(&self, genesis_timing: &ConsensusTiming) -> ConsensusTiming {
         ConsensusTiming {
             min_block_interval_ms: self.min_block_interval_ms,
             empty_block_interval_ms: self.empty_block_interval_ms,

@@ -41,13 +41,8 @@ pub(crate) async fn run(
     loop {
         tick.tick().await;
         let head = chain.head();
-        let empty_block_interval_ms = chain.params_above(&head).empty_block_interval_ms;
-        let halt_threshold = chain
-            .spec()
-            .genesis
-            .axolotl()
-            .timing
-            .halt_threshold(empty_block_interval_ms);
+        let timing = chain.spec().genesis.timing(&chain.params_above(&head));
+        let halt_threshold = timing.halt_threshold();
 
         if head.height() != height || chain.lacks_state() {
             height = head.height();
@@ -78,7 +73,7 @@ pub(crate) async fn run(
 
         progress.send_replace(BlockProgress {
             is_block_overdue: time_without_block
-                > Duration::from_millis(empty_block_interval_ms) + CHECK_INTERVAL,
+                > Duration::from_millis(timing.empty_block_interval_ms) + CHECK_INTERVAL,
             current_halt: halted,
             past_halt: past_halt.clone().map(|(_, halt)| halt),
         });

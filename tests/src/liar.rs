@@ -153,7 +153,7 @@ impl Liar {
             chain: spec.chain,
             listen_address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             advertised_addresses: Vec::new(),
-            max_block_bytes: spec.initial_max_block_bytes,
+            max_block_bytes: usize::try_from(spec.initial_params.max_block_bytes)?,
             peer_book_path: None,
             agent_version: "liar".to_owned(),
         };
@@ -315,7 +315,7 @@ impl Liar {
 
     /// A block as full of hashing as its gas limit allows.
     fn slow(&self, parent: &Block) -> anyhow::Result<Block> {
-        let count = usize::try_from(self.spec.initial_gas_limit / TRANSACTION_GAS)?;
+        let count = usize::try_from(self.spec.initial_params.gas_limit / TRANSACTION_GAS)?;
         let accounts = SLOW_ACCOUNTS.len();
         let mut transactions = Vec::with_capacity(count);
         for index in 0..count {

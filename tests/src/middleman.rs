@@ -93,7 +93,7 @@ impl Middleman {
             chain,
             listen_address: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             advertised_addresses: Vec::new(),
-            max_block_bytes: usize::try_from(genesis.axolotl().max_block_bytes)?,
+            max_block_bytes: usize::try_from(genesis.initial_params().max_block_bytes)?,
             peer_book_path: None,
             agent_version: "middleman".to_owned(),
         };

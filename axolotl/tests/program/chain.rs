@@ -154,7 +154,7 @@ impl Solo {
                 };
                 pool.add(tx, TxOrigin::Local, sender)?;
             }
-            let base_fee = next_base_fee(&head.header, &spec.genesis_params());
+            let base_fee = next_base_fee(&head.header, &spec.initial_params);
             let attributes = BlockAttributes {
                 timestamp_secs: head.header.timestamp + 1,
                 builder_key: self.key.public(),
@@ -208,7 +208,7 @@ impl Solo {
             requests: vec![encode_record(&sign(&spec.chain, record))],
         };
         let nothing = TxPool::new(Arc::clone(spec), TxPoolLimits::default());
-        let base_fee = next_base_fee(&head.header, &spec.genesis_params());
+        let base_fee = next_base_fee(&head.header, &spec.initial_params);
         let built = chain.build(attributes, &mut nothing.best(base_fee), &NoTimeLimit)?;
         anyhow::ensure!(built.block.record().is_some(), "the record is not valid");
         self.decide(&chain, built)

@@ -501,7 +501,7 @@ mod tests {
         let template = GenesisTemplate::parse(text.as_bytes()).unwrap();
         let formed = form(&template).unwrap();
         assert_eq!(template.differences(&formed), []);
-        let params = crate::ChainParams::of_genesis(&formed);
+        let params = formed.initial_params();
         let expected = format!(
             "max-code-bytes=49152 fee-recipient={} block-reward=16wei",
             DEV_ACCOUNTS[0].to_lowercase()

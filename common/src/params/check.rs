@@ -235,22 +235,28 @@ fn format_ether(wei: u128) -> String {
 /// The values that only the genesis sets, and that limit what the other parameters may be.
 #[derive(Clone, Debug, Default)]
 pub struct GenesisOnlyParams {
-    /// The timing of the genesis. Its block intervals are the initial ones, not the current ones.
-    pub timing: ConsensusTiming,
+    /// The timeouts. The block intervals in here are stale, and are replaced before use.
+    timing: ConsensusTiming,
     /// Limit on the bytes of logs in a block.
-    pub max_log_bytes_per_block: Option<u64>,
+    max_log_bytes_per_block: Option<u64>,
 }
 
 impl From<&GenesisDocument> for GenesisOnlyParams {
     fn from(genesis: &GenesisDocument) -> Self {
-        Self {
-            timing: genesis.axolotl().timing.clone(),
-            max_log_bytes_per_block: genesis.axolotl().max_log_bytes_per_block,
-        }
+        let timing = genesis.timing(&genesis.initial_params());
+        Self::new(timing, genesis.axolotl().max_log_bytes_per_block)
     }
 }
 
 impl GenesisOnlyParams {
+    /// Takes the timeouts of `timing`, and the limit on the bytes of logs in a block.
+    pub fn new(timing: ConsensusTiming, max_log_bytes_per_block: Option<u64>) -> Self {
+        Self {
+            timing,
+            max_log_bytes_per_block,
+        }
+    }
+
     /// Checks that an update may be applied to the parameters `before`.
     pub(super) fn check(
         &self,

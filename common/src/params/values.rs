@@ -98,7 +98,7 @@ impl FromStr for MaxBaseFeeMultiple {
 }
 
 /// A whole number as geth reads it: a JSON number, or a string in decimal or hexadecimal.
-pub(super) struct Quantity(pub(super) u128);
+pub(crate) struct Quantity(pub(crate) u128);
 
 impl<'de> Deserialize<'de> for Quantity {
     fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {

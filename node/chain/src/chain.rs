@@ -331,7 +331,11 @@ impl Chain {
     /// When the store fails.
     pub fn forks(&self) -> Result<ForkSchedule, StateError> {
         let head = self.head();
-        let genesis_fork = self.shared.spec.rules_at(head.header.timestamp).fork();
+        let genesis_fork = self
+            .shared
+            .spec
+            .initial_rules_at(head.header.timestamp)
+            .fork();
         let schedule = fork_schedule(&self.shared.state_at(head.header.number))?;
         Ok(schedule.as_of(head.height().next(), genesis_fork))
     }
@@ -383,7 +387,7 @@ impl Chain {
     pub fn params_above(&self, head: &Head) -> ChainParams {
         match self.params_at(head) {
             Ok(schedule) => schedule.at(head.height().next()),
-            Err(_) => self.shared.spec.genesis_params(),
+            Err(_) => self.shared.spec.initial_params,
         }
     }
 
@@ -391,7 +395,7 @@ impl Chain {
     fn params_at(&self, head: &Head) -> Result<ParamsSchedule, StateError> {
         let shared = &self.shared;
         if self.lacks_state() {
-            return Ok(shared.spec.genesis_params().into());
+            return Ok(shared.spec.initial_params.into());
         }
 
         let cached = *shared.params_at_block_cache.lock();

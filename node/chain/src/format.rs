@@ -63,7 +63,7 @@ fn mark_oldest_release(shared: &SharedChainState) -> Result<Option<OldestRelease
         params_schedule(spec, &shared.state_at(tip.header.number)).ok()
     };
     let release = params_at_tip
-        .map_or_else(|| spec.genesis_params(), |schedule| schedule.newest())
+        .map_or(spec.initial_params, |schedule| schedule.newest())
         .required_release()
         .max(has_compact_genesis.then_some(OldestRelease::V0_6));
 

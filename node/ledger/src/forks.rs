@@ -85,7 +85,7 @@ impl ChainSpec {
         let height = Height(header.number);
         let fork = schedule.at(height);
         let rules_by_record = EthereumFork::of_fork(fork).ok_or(UnknownFork { fork, height })?;
-        Ok(rules_by_record.max(self.rules_at(header.timestamp)))
+        Ok(rules_by_record.max(self.initial_rules_at(header.timestamp)))
     }
 }
 

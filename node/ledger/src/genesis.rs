@@ -150,7 +150,7 @@ pub struct GenesisFault {
 pub struct GenesisError(pub Vec<GenesisFault>);
 
 /// The parameters of a chain, which follow from its genesis document. Epoch records may change the
-/// ones that [`Self::genesis_params`] returns: see [`crate::params_schedule`].
+/// ones in [`Self::initial_params`]: see [`crate::params_schedule`].
 #[derive(Clone, Debug)]
 pub struct ChainSpec {
     /// Chain id, and hash of the genesis document.
@@ -159,12 +159,9 @@ pub struct ChainSpec {
     pub genesis: GenesisDocument,
     /// What receipt proofs show of the document. Needed only if `genesis` lacks its accounts.
     pub genesis_excerpt: Option<GenesisExcerpt>,
-    /// The initial gas limit of a block.
-    pub initial_gas_limit: u64,
-    /// The initial floor of the base fee, in wei per gas.
-    pub initial_base_fee_floor: u64,
-    /// The initial size limit of an encoded block, not counting the epoch record that it may carry.
-    pub initial_max_block_bytes: usize,
+    /// The parameters before any record: see [`GenesisDocument::initial_params`]. The values in
+    /// force come from [`crate::params_schedule`].
+    pub initial_params: ChainParams,
     /// The limit on the bytes of logs in a block ([`crate::receipts::log_bytes`]). It is `None` on
     /// chains created by earlier releases.
     pub max_log_bytes_per_block: Option<u64>,
@@ -173,8 +170,6 @@ pub struct ChainSpec {
     pub osaka_time: Option<u64>,
     /// Whether a transaction may lack a chain id (EIP-155).
     pub allows_unprotected_txs: bool,
-    /// Whether senders and deployers need a role from block 0 on ([`crate::permissions`]).
-    pub requires_roles_from_genesis: bool,
     /// The keys that may sign epoch records. If there are none, no block ever carries a record.
     pub authorities: GenesisAuthorities,
     /// Block 0.
@@ -220,10 +215,11 @@ impl ChainSpec {
         let fields = GenesisBlockFields::read(&doc, &mut faults);
         let mut state = alloc::read(doc.value(), &mut faults);
 
-        if doc.axolotl().requires_account_roles && !has_administrator(&state) {
+        let params = doc.initial_params();
+        if params.requires_account_roles && !has_administrator(&state) {
             faults.add("alloc", FieldFault::NoAdministrator);
         }
-        if let Some(contract) = ChainParams::of_genesis(&doc).account_rules_contract {
+        if let Some(contract) = params.account_rules_contract {
             let account = state
                 .accounts
                 .get(&crate::state::account_key(&contract.0.into()));
@@ -265,29 +261,17 @@ impl ChainSpec {
         header.state_root = state_root;
         Self {
             chain: doc.chain(),
-            initial_gas_limit: header.gas_limit,
-            initial_base_fee_floor: doc.axolotl().base_fee_floor,
-            initial_max_block_bytes: usize::try_from(doc.axolotl().max_block_bytes)
-                .unwrap_or(usize::MAX),
+            initial_params: ChainParams {
+                gas_limit: header.gas_limit,
+                ..doc.initial_params()
+            },
             max_log_bytes_per_block: doc.axolotl().max_log_bytes_per_block,
             osaka_time,
             allows_unprotected_txs: doc.axolotl().allows_unprotected_transactions,
-            requires_roles_from_genesis: doc.axolotl().requires_account_roles,
             authorities: doc.axolotl().authorities(),
             genesis_block: Block::new(header, Vec::new(), Vec::new()),
             genesis: doc,
             genesis_excerpt: None,
-        }
-    }
-
-    /// Returns the parameters that the chain begins with.
-    pub fn genesis_params(&self) -> ChainParams {
-        ChainParams {
-            gas_limit: self.initial_gas_limit,
-            base_fee_floor: self.initial_base_fee_floor,
-            max_block_bytes: self.initial_max_block_bytes as u64,
-            requires_account_roles: self.requires_roles_from_genesis,
-            ..ChainParams::of_genesis(&self.genesis)
         }
     }
 
@@ -296,23 +280,24 @@ impl ChainSpec {
     pub fn block_bytes_ceiling(&self) -> u64 {
         match self.authorities.first_authority_key {
             Some(_) => MAX_MAX_BLOCK_BYTES,
-            None => self.initial_max_block_bytes as u64,
+            None => self.initial_params.max_block_bytes,
         }
     }
 
-    /// Returns the rules that the genesis schedules for a block with this timestamp.
-    pub fn rules_at(&self, timestamp: u64) -> EthereumFork {
+    /// Returns the rules of a block with this timestamp before any record. A record may have
+    /// activated later ones: see [`Self::rules_of`].
+    pub fn initial_rules_at(&self, timestamp: u64) -> EthereumFork {
         match self.osaka_time {
             Some(osaka_time) if timestamp >= osaka_time => EthereumFork::Osaka,
             _ => EthereumFork::Prague,
         }
     }
 
-    /// Returns the bounds of a block's size.
-    pub fn block_limits(&self) -> BlockLimits {
+    /// Returns the bounds of a block's size under `params`.
+    pub fn block_limits(&self, params: &ChainParams) -> BlockLimits {
         BlockLimits {
-            gas_limit: self.initial_gas_limit,
-            max_block_bytes: self.initial_max_block_bytes as u64,
+            gas_limit: params.gas_limit,
+            max_block_bytes: params.max_block_bytes,
             max_log_bytes_per_block: self.max_log_bytes_per_block,
         }
     }
@@ -350,7 +335,7 @@ impl GenesisBlockFields {
             }
         }
 
-        let params = ChainParams::of_genesis(doc);
+        let params = doc.initial_params();
         let floor = params.base_fee_floor;
 
         let gas_limit = faults.required(root, "gasLimit", u64_of);
@@ -392,12 +377,12 @@ impl GenesisBlockFields {
         if let Some(gas_limit) = gas_limit.filter(|limit| GAS_LIMITS.contains(limit)) {
             let limits = BlockLimits {
                 gas_limit,
-                max_block_bytes: doc.axolotl().max_block_bytes,
+                max_block_bytes: params.max_block_bytes,
                 max_log_bytes_per_block: max_log_bytes,
             };
             if let Err(mut unstorable) = limits.check() {
                 // Suggest a gas limit that can be both stored and executed within one round.
-                let max_executable = default_gas_limit(&doc.axolotl().timing);
+                let max_executable = default_gas_limit(&doc.timing(&params));
                 unstorable.max_storable_gas_limit = unstorable
                     .max_storable_gas_limit
                     .map(|max_storable| max_storable.min(max_executable));

@@ -137,7 +137,7 @@ pub fn params_schedule(
     let account = account_key(&FORKS_ADDRESS);
     let word = |slot: u64| state.storage(&account, &slot_key(&U256::from(slot)));
     if !has_params_record(state)? {
-        return Ok(spec.genesis_params().into());
+        return Ok(spec.initial_params.into());
     }
 
     let read_params = |first_slot: u64, rules_slot: u64| {

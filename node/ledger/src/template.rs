@@ -137,9 +137,9 @@ impl TemplateFile {
 
         let params = ChainParams {
             oldest_allowed_release: template.oldest_release_of_new_chain(),
-            ..spec.genesis_params()
+            ..spec.initial_params
         };
-        if let Err(slow) = check_execution_time(&params, &spec.genesis.axolotl().timing) {
+        if let Err(slow) = check_execution_time(&params, &spec.genesis.timing(&params)) {
             findings.push(GenesisFieldIssue::Slow(slow).at("gasLimit"));
         }
 

@@ -334,7 +334,7 @@ fn a_transaction_that_does_not_fit_is_skipped_with_its_senders_later_ones() {
     let large = decode(&sign_1559(
         &user(3),
         TxEip1559 {
-            gas_limit: chain.spec.initial_gas_limit,
+            gas_limit: chain.spec.initial_params.gas_limit,
             ..transfer(0, HERE)
         },
     ));

@@ -253,11 +253,11 @@ fn the_fork_schedule_is_read_as_geth_writes_it() {
         assert_eq!(spec.osaka_time, osaka, "{changes:?}");
         let (before, at) = (osaka.map(|t| t.checked_sub(1)), osaka);
         if let Some(Some(before)) = before {
-            assert_eq!(spec.rules_at(before), EthereumFork::Prague);
+            assert_eq!(spec.initial_rules_at(before), EthereumFork::Prague);
         }
         let expected = osaka.map_or(EthereumFork::Prague, |_| EthereumFork::Osaka);
-        assert_eq!(spec.rules_at(at.unwrap_or(u64::MAX)), expected);
-        assert_eq!(spec.rules_at(u64::MAX), expected);
+        assert_eq!(spec.initial_rules_at(at.unwrap_or(u64::MAX)), expected);
+        assert_eq!(spec.initial_rules_at(u64::MAX), expected);
     }
 }
 
@@ -432,7 +432,11 @@ fn genesis_checks_added_after_the_first_release_are_skipped_only_for_chains_that
             EthereumFork::Prague.fork()
         );
         let (spec, _) = ChainSpec::of_existing_chain(document).unwrap();
-        assert_eq!(spec.rules_at(u64::MAX), EthereumFork::Prague, "{path}");
+        assert_eq!(
+            spec.initial_rules_at(u64::MAX),
+            EthereumFork::Prague,
+            "{path}"
+        );
 
         old["axolotl"]["minTermBlocks"] = 100.into();
         let later = GenesisDocument::from_value(old).map(ChainSpec::of_existing_chain);

@@ -116,7 +116,7 @@ fn a_transaction_whose_logs_fit_no_block_is_discarded() {
         hopeless.check_static(
             &prague.spec,
             EthereumFork::Prague,
-            &prague.spec.genesis_params()
+            &prague.spec.initial_params
         ),
         Ok(())
     );
@@ -161,16 +161,12 @@ fn a_transaction_too_long_for_any_block_is_refused_up_front() {
             },
         ))
     };
-    let room = axolotl_ledger::params::max_transactions_bytes(&small.spec.genesis_params());
+    let room = axolotl_ledger::params::max_transactions_bytes(&small.spec.initial_params);
     let around = with(60 << 10).encoded_len() - (60 << 10);
     let fits = with(room - around);
     assert_eq!(fits.encoded_len(), room);
     assert_eq!(
-        fits.check_static(
-            &small.spec,
-            EthereumFork::Osaka,
-            &small.spec.genesis_params()
-        ),
+        fits.check_static(&small.spec, EthereumFork::Osaka, &small.spec.initial_params),
         Ok(())
     );
     assert_eq!(small.build(&mut Queue::new(vec![fits])).receipts.len(), 1);
@@ -178,7 +174,7 @@ fn a_transaction_too_long_for_any_block_is_refused_up_front() {
         with(room - around + 1).check_static(
             &small.spec,
             EthereumFork::Osaka,
-            &small.spec.genesis_params()
+            &small.spec.initial_params
         ),
         Err(TransactionError::Oversized {
             size: room + 1,
@@ -233,7 +229,10 @@ fn a_block_with_receipts_too_large_to_store_is_never_built_but_is_not_invalid_fo
     let chain = TestChain::of(document);
     // 64 MiB less block, epoch record, proof and prefix.
     assert_eq!(
-        chain.spec.block_limits().max_receipt_bytes(),
+        chain
+            .spec
+            .block_limits(&chain.spec.initial_params)
+            .max_receipt_bytes(),
         Some(62_914_466)
     );
     let [first, second] = [0, 1].map(|from| logs(from, 512, DATA, 300_000_000));
@@ -243,7 +242,7 @@ fn a_block_with_receipts_too_large_to_store_is_never_built_but_is_not_invalid_fo
     assert_eq!(built.block.transactions, [first.clone(), small]);
     assert_eq!(queue.skipped, [(second.hash(), SenderSkipReason::Logs)]);
     assert_eq!(queue.discarded, [], "it fits into the next block");
-    assert!(built.is_storable(&chain.spec));
+    assert!(built.is_storable(&chain.spec, &chain.spec.initial_params));
 
     // Both are executed: only the comparison with the borrowed header fails.
     let both = Block::new(built.block.header, vec![first, second], Vec::new());

@@ -258,7 +258,7 @@ fn a_transaction_asks_for_16_777_216_gas_at_most() {
     );
     let osaka = chain(Some(0));
     let check =
-        |gas, rules| with_gas(gas).check_static(&osaka.spec, rules, &osaka.spec.genesis_params());
+        |gas, rules| with_gas(gas).check_static(&osaka.spec, rules, &osaka.spec.initial_params);
     assert_eq!(check(CAP, EthereumFork::Osaka), Ok(()));
     assert_eq!(check(CAP + 1, EthereumFork::Osaka), Err(above.clone()));
     assert_eq!(check(CAP + 1, EthereumFork::Prague), Ok(()));

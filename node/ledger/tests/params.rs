@@ -103,7 +103,7 @@ fn changes_of_the_gas_limit_and_the_minimum_base_fee_take_effect_at_their_schedu
     carry(&mut chain, ParamsChange::Cancel);
     assert_eq!(
         params_schedule(&chain.spec, &chain.state).unwrap(),
-        chain.spec.genesis_params().into()
+        chain.spec.initial_params.into()
     );
     carry(
         &mut chain,

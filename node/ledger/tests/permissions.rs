@@ -83,10 +83,9 @@ fn every_validator_refuses_the_block_of_a_proposer_that_includes_an_unlisted_sen
 
     // The liar ignores the roles; everything else in its block is right.
     let mut liar = self::chain();
-    liar.spec = Arc::new(ChainSpec {
-        requires_roles_from_genesis: false,
-        ..(*liar.spec).clone()
-    });
+    Arc::make_mut(&mut liar.spec)
+        .initial_params
+        .requires_account_roles = false;
     let forged = liar.build(&mut Queue::new(vec![tx.clone()])).block;
     assert_eq!(forged.transactions.len(), 1);
     liar.execute(forged.clone()).unwrap();
@@ -143,7 +142,7 @@ fn a_role_change_takes_effect_from_the_next_transaction() {
     assert!(built.receipts.iter().all(|receipt| receipt.success));
     assert_eq!(built.receipts[0].logs.len(), 1);
     let role = |chain: &TestChain| {
-        AccountRole::of(&chain.spec.genesis_params(), &chain.state, stranger).unwrap()
+        AccountRole::of(&chain.spec.initial_params, &chain.state, stranger).unwrap()
     };
     assert_eq!(role(&chain), AccountRole::Sender);
     assert!(change(&mut chain, ADMINISTRATOR, stranger, 0));

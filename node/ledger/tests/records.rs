@@ -258,7 +258,7 @@ fn a_record_takes_no_room_from_transactions() {
     let built = chain.build(&mut Queue::new(txs));
     assert_eq!(built.block.transactions, plain.block.transactions);
     assert!(plain.block.transactions.len() > 4);
-    let most = axolotl_ledger::params::max_encoded_bytes(chain.spec.initial_max_block_bytes as u64);
+    let most = axolotl_ledger::params::max_encoded_bytes(chain.spec.initial_params.max_block_bytes);
     assert!(built.encoded_block.len() > 100_000 && built.encoded_block.len() <= most);
     chain.execute(built.block.clone()).unwrap();
 

@@ -118,7 +118,7 @@ fn static_checks_fail_with_geths_messages() {
         tx.check_static(
             &chain.spec,
             EthereumFork::Prague,
-            &chain.spec.genesis_params(),
+            &chain.spec.initial_params,
         )
         .map_err(|e| e.to_string())
     };
@@ -193,11 +193,7 @@ fn static_checks_fail_with_geths_messages() {
     ));
     assert_eq!(
         nothing_set
-            .check_static(
-                &chain.spec,
-                EthereumFork::Osaka,
-                &chain.spec.genesis_params()
-            )
+            .check_static(&chain.spec, EthereumFork::Osaka, &chain.spec.initial_params)
             .unwrap_err()
             .to_string(),
         format!("EIP-7702 transaction with empty auth list (sender {sender})")
@@ -230,7 +226,7 @@ fn intrinsic_gas_is_that_of_execution() {
         while let Err(error) = with(least, 0).check_static(
             &chain.spec,
             EthereumFork::Osaka,
-            &chain.spec.genesis_params(),
+            &chain.spec.initial_params,
         ) {
             least = match error {
                 TransactionError::IntrinsicGas { want, .. }

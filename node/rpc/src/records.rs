@@ -112,7 +112,7 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
             predecessor_record,
             params_before_record: params,
             quorum_rule: head.next_block_validators.rule(),
-            consensus_timing: spec.genesis.axolotl().timing.clone(),
+            consensus_timing: spec.genesis.timing(&params.params_before_scheduled_change),
             offline_keys: spec.authorities.offline_keys.clone(),
         });
     }

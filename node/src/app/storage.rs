@@ -164,7 +164,7 @@ async fn open_pool(
 /// Warns if a round has too little time for the slowest block that the parameters in force allow.
 fn warn_of_slow_blocks(chain: &Chain) {
     let params = chain.params_above(&chain.head());
-    if let Err(slow) = check_execution_time(&params, &chain.spec().genesis.axolotl().timing) {
+    if let Err(slow) = check_execution_time(&params, &chain.spec().genesis.timing(&params)) {
         tracing::warn!("{slow}");
     }
 }

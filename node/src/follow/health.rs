@@ -100,13 +100,8 @@ fn obstacle(
 /// ready by feeding it old blocks one by one.
 fn staleness(chain: &Chain, halt: Option<&ChainHalt>) -> Option<Duration> {
     let head = chain.head();
-    let empty_block_interval_ms = chain.params_above(&head).empty_block_interval_ms;
-    let halt_threshold = chain
-        .spec()
-        .genesis
-        .axolotl()
-        .timing
-        .halt_threshold(empty_block_interval_ms);
+    let timing = chain.spec().genesis.timing(&chain.params_above(&head));
+    let halt_threshold = timing.halt_threshold();
 
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     let age = now.saturating_sub(Duration::from_secs(head.header.timestamp));

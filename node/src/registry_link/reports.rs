@@ -214,7 +214,7 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         .report(status.damaged_block_count > 0);
 
     // Report the chain's parameters only if they differ from those of the genesis.
-    let genesis_params = node.chain.spec().genesis_params().into();
+    let genesis_params = node.chain.spec().initial_params.into();
     let changed_params = node
         .chain
         .params()

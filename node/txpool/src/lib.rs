@@ -92,10 +92,10 @@ pub struct TxPool {
 impl TxPool {
     /// Creates an empty pool without a journal.
     pub fn new(spec: Arc<ChainSpec>, limits: TxPoolLimits) -> Self {
-        let mut pool = Pool::new(limits, spec.initial_base_fee_floor);
-        pool.follow_gas_limit(spec.genesis_params().gas_limit);
+        let mut pool = Pool::new(limits, spec.initial_params.base_fee_floor);
+        pool.follow_gas_limit(spec.initial_params.gas_limit);
         Self {
-            next_block_params: Arc::new(RwLock::new(spec.genesis_params())),
+            next_block_params: Arc::new(RwLock::new(spec.initial_params)),
             spec,
             pool: Arc::new(Mutex::new(pool)),
             decode_cache: Arc::default(),
@@ -207,7 +207,7 @@ impl TxPool {
         let unix_seconds = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .map_or(0, |since| since.as_secs());
-        let rules_by_time = self.spec.rules_at(unix_seconds);
+        let rules_by_time = self.spec.initial_rules_at(unix_seconds);
         let rules_by_record = EthereumFork::of_fork(Fork(self.next_fork_number.load(Relaxed)));
         let rules = rules_by_record.map_or(rules_by_time, |rules| rules.max(rules_by_time));
 

@@ -602,7 +602,7 @@ fn transactions_of_an_account_that_lost_its_role_leave_the_pool() {
 #[test]
 fn a_higher_minimum_base_fee_or_lower_gas_limit_drops_transactions_that_no_longer_qualify() {
     let pool = txpool(limits(100));
-    let first = spec(1_000).0.genesis_params();
+    let first = spec(1_000).0.initial_params;
     let (cheap, dear) = (tx(0, 0, 2 * GWEI, GWEI), tx(1, 0, 10 * GWEI, GWEI));
     for tx in [&cheap, &dear] {
         add(&pool, tx).unwrap();

@@ -320,7 +320,7 @@ fn adopt_with_signer(
         }
     }
 
-    let form = SignatureForm::short_if(document.axolotl().authority_signs_short_form);
+    let form = SignatureForm::short_if(document.initial_params().authority_signs_short_form);
     let signature = signer.sign(&first_record.signable(&document.chain()).bytes(form));
     let surviving = SurvivingChain {
         chain: document.chain(),

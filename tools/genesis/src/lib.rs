@@ -339,8 +339,8 @@ fn check(args: &FileArgs) -> anyhow::Result<()> {
         }
         GenesisOrTemplate::Genesis(spec, _) => {
             let findings = findings_in(spec.genesis.value());
-            let params = spec.genesis_params();
-            let too_slow = check_execution_time(&params, &spec.genesis.axolotl().timing).err();
+            let params = spec.initial_params;
+            let too_slow = check_execution_time(&params, &spec.genesis.timing(&params)).err();
             let warnings = findings
                 .iter()
                 .map(ToString::to_string)
@@ -401,7 +401,7 @@ fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()>
     let spec = &template.provisional_spec;
     // The accounts of a large template are not in memory.
     let funds = (!is_large(&args.file)).then(|| total_funds(spec));
-    let params = axolotl_common::params::ChainParams::of_genesis(&spec.genesis);
+    let params = spec.initial_params;
 
     if args.output.json {
         let axolotl = spec.genesis.axolotl();
@@ -409,7 +409,7 @@ fn show_template(template: &TemplateFile, args: &FileArgs) -> anyhow::Result<()>
             "template": true,
             "chain_id": spec.chain.id,
             "origin": spec.origin(),
-            "gas_limit": spec.initial_gas_limit,
+            "gas_limit": spec.initial_params.gas_limit,
             "quorum_rule": axolotl.quorum_rule,
             "offline_keys": axolotl.offline_keys,
             "funded_accounts": funds.as_ref().map(|funds| funds.funded_account_count),
@@ -503,11 +503,11 @@ fn print_check_result(
     warnings: Vec<String>,
     args: &FileArgs,
 ) -> anyhow::Result<()> {
-    let timing = &spec.genesis.axolotl().timing;
+    let timing = &spec.genesis.timing(params);
     let hash = (!is_template).then_some(spec.chain.genesis_hash);
     let block_hash = (!is_template).then(|| spec.genesis_block.header.hash_slow());
     let executable = executable_gas(timing, params.block_period());
-    let record = spec.block_limits().largest_record();
+    let record = spec.block_limits(params).largest_record();
 
     if args.output.json {
         output::print_json(&json!({
@@ -518,7 +518,7 @@ fn print_check_result(
             "block_hash": block_hash,
             "template": is_template,
             "osaka_time": spec.osaka_time,
-            "gas_limit": spec.initial_gas_limit,
+            "gas_limit": spec.initial_params.gas_limit,
             "executable_gas": executable,
             "largest_record": record.total(),
             "max_record": MAX_BLOCK_RECORD_BYTES,
@@ -546,7 +546,7 @@ fn print_check_result(
                 block_hash.map_or_else(pending, |hash| hash.to_string()),
             ),
             ("Rules", rules),
-            ("Gas limit", spec.initial_gas_limit.to_string()),
+            ("Gas limit", spec.initial_params.gas_limit.to_string()),
             (
                 "  in a round",
                 format!(
@@ -577,8 +577,8 @@ fn print_check_result(
 
 /// Warns when the slowest block takes longer than a round allows.
 fn warn_of_slow_blocks(spec: &ChainSpec) {
-    let timing = &spec.genesis.axolotl().timing;
-    if let Err(slow) = check_execution_time(&spec.genesis_params(), timing) {
+    let params = &spec.initial_params;
+    if let Err(slow) = check_execution_time(params, &spec.genesis.timing(params)) {
         output::note(&format!("warning: {slow}"));
     }
 }
@@ -778,7 +778,7 @@ fn summary(spec: &ChainSpec, funds: &Funds) -> Value {
         "genesis_hash": spec.chain.genesis_hash,
         "block_hash": spec.genesis_block.header.hash_slow(),
         "timestamp": spec.genesis_block.header.timestamp,
-        "gas_limit": spec.initial_gas_limit,
+        "gas_limit": spec.initial_params.gas_limit,
         "quorum_rule": axolotl.quorum_rule,
         "quorum": axolotl.quorum_rule.quorum(validator_count),
         "authority_key": axolotl.authority_key,
@@ -834,7 +834,7 @@ fn render(spec: &ChainSpec, funds: &Funds) -> String {
             "Time",
             time.map_or("beyond all calendars".to_owned(), output::time_text),
         ),
-        ("Gas limit", spec.initial_gas_limit.to_string()),
+        ("Gas limit", spec.initial_params.gas_limit.to_string()),
         (
             "Funded",
             format!(

@@ -315,10 +315,7 @@ fn rule_warnings(review: &OfflineRecordReviewData) -> Vec<String> {
         return Vec::new();
     };
 
-    let genesis_params = GenesisOnlyParams {
-        timing: review.consensus_timing.clone(),
-        max_log_bytes_per_block: None,
-    };
+    let genesis_params = GenesisOnlyParams::new(review.consensus_timing.clone(), None);
     let mut warnings: Vec<String> = genesis_params
         .warnings(&before.updated(&request.new_values))
         .iter()

@@ -289,7 +289,7 @@ pub(crate) async fn growing_timelines(
     ends: &BTreeMap<TimelineId, Height>,
     listed_at: Instant,
 ) -> Result<Vec<TimelineId>, ArchiveError> {
-    let block_interval = Duration::from_millis(spec.genesis_params().empty_block_interval_ms);
+    let block_interval = Duration::from_millis(spec.initial_params.empty_block_interval_ms);
     let deadline = listed_at + block_interval.min(MAX_BLOCK_WAIT) + 2 * SEGMENT_INTERVAL;
     if block_interval > MAX_BLOCK_WAIT && Instant::now() < deadline {
         output::note(

@@ -140,7 +140,8 @@ impl EngineRunner {
         jobs: mpsc::Sender<WorkerJob>,
     ) -> Result<(Self, watch::Receiver<EngineStatus>), EngineError> {
         let spec = Arc::clone(parts.chain.spec());
-        let timing = &spec.genesis.axolotl().timing;
+        let params = parts.chain.next_params();
+        let timing = spec.genesis.timing(&params);
         let identity = parts.key.clone();
         let key = parts.key.public();
         let promises = PromiseStore::open(&parts.data_dir)?;
@@ -164,7 +165,7 @@ impl EngineRunner {
             volume: parts.volume,
             timing: timing.clone(),
             leader_terms: LeaderTerms::from(&spec.genesis),
-            max_block_bytes: max_encoded_bytes(spec.initial_max_block_bytes as u64),
+            max_block_bytes: max_encoded_bytes(params.max_block_bytes),
             data_dir_start_count: parts.data_dir_start_count,
             read_block_summary,
         };

@@ -464,9 +464,9 @@ impl BlockWorker {
         control: &JobControl,
     ) -> Result<ExecutedBlock, ExecutionError> {
         let limit = BuildTimeLimits::new(control, budget, self.state_root_time_per_key);
-        let timing = &self.chain.spec().genesis.axolotl().timing;
-        let block_period = self.chain.params_above(&self.chain.tip()).block_period();
-        let max_budget = axolotl_consensus::max_build_budget(timing, block_period);
+        let params = self.chain.params_above(&self.chain.tip());
+        let timing = self.chain.spec().genesis.timing(&params);
+        let max_budget = axolotl_consensus::max_build_budget(&timing, params.block_period());
         let candidates = self.txpool.best(base_fee_above(&self.chain));
 
         let peer_count = self.chain.tip().next_block_validators.len() - 1;
@@ -639,7 +639,8 @@ impl BlockWorker {
         limit: &BlockCheckTimeLimit,
     ) -> ExecutionVerdict {
         let lacks_quorum = limit.is_limited();
-        if lacks_quorum && !executed.is_storable(self.chain.spec()) {
+        let params = self.chain.params_above(&self.chain.tip());
+        if lacks_quorum && !executed.is_storable(self.chain.spec(), &params) {
             tracing::warn!(
                 block = %executed.hash,
                 "a proposed block has too many logs to be stored; not voting for it"

@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 
 use alloy_eips::{eip2930::AccessList, eip7702::SignedAuthorization};
 use alloy_primitives::{Address, B64, B256, Bytes, Log, U256};
-use axolotl_common::PublicKey;
+use axolotl_common::{ChainParams, PublicKey};
 
 use crate::{
     block::Block,
@@ -131,13 +131,13 @@ pub struct ExecutedBlock {
 
 impl ExecutedBlock {
     /// Returns whether the block fits into the block log with any proof. Only on a chain of release
-    /// 0.1 can a valid block be too large.
-    pub fn is_storable(&self, spec: &ChainSpec) -> bool {
+    /// 0.1 can a valid block be too large. `params` are those of the block.
+    pub fn is_storable(&self, spec: &ChainSpec, params: &ChainParams) -> bool {
         let receipt_sizes = self
             .receipts
             .iter()
             .map(|receipt| stored_bytes(&receipt.logs));
-        spec.block_limits()
+        spec.block_limits(params)
             .max_receipt_bytes()
             .is_none_or(|max_bytes| receipt_sizes.sum::<u64>() <= max_bytes)
     }

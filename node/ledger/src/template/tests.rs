@@ -37,19 +37,22 @@ fn genesis_fields_of_other_clients_are_translated_to_their_axolotl_equivalents()
     assert_eq!(
         read(&with("gaslimit", json!("9000000")))
             .provisional_spec
-            .initial_gas_limit,
+            .initial_params
+            .gas_limit,
         9_000_000
     );
     assert_eq!(
         read(&with("config.zeroBaseFee", json!(true)))
             .provisional_spec
-            .initial_base_fee_floor,
+            .initial_params
+            .base_fee_floor,
         0
     );
     assert_ne!(
         read(&with("config.zeroBaseFee", json!(false)))
             .provisional_spec
-            .initial_base_fee_floor,
+            .initial_params
+            .base_fee_floor,
         0
     );
     assert_eq!(
@@ -207,7 +210,7 @@ fn a_chain_created_by_an_earlier_release_still_matches_its_genesis_template_with
     document["gaslimit"] = "9000000".into();
     let file = read(&document);
     let old = check_template(&file.verbatim_template, None, NOW).unwrap();
-    assert_eq!(old.initial_gas_limit, 20_400_000);
+    assert_eq!(old.initial_params.gas_limit, 20_400_000);
     for chain in [&old, &file.provisional_spec] {
         assert_eq!(file.differences(&chain.genesis), []);
     }

@@ -287,7 +287,7 @@ pub fn on_top_of(chain: &TestChain, header: &Header) -> Header {
     Header {
         parent_hash: chain.hash,
         mix_hash: keccak256(seed),
-        gas_limit: chain.spec.initial_gas_limit,
+        gas_limit: chain.spec.initial_params.gas_limit,
         ..header.clone()
     }
 }

@@ -65,7 +65,7 @@ pub(crate) fn config(rpc: &RpcCall) -> Answer {
 
     let params = rpc.chain().params().map_err(RpcError::internal)?;
     let params = params.as_of(rpc.chain().head().height().next());
-    let genesis_params = ParamsSchedule::from(rpc.chain().spec().genesis_params());
+    let genesis_params = ParamsSchedule::from(rpc.chain().spec().initial_params);
 
     rpc.json(&EthConfigResponse {
         forks: EthConfig {

@@ -42,7 +42,7 @@ fn issuance(rpc: &RpcCall, height: Height) -> Result<Value, RpcError> {
     let reward = if height == spec.origin().height() {
         0
     } else if !has_params_record(&*head_state).map_err(RpcError::internal)? {
-        spec.genesis_params().block_reward.0
+        spec.initial_params.block_reward.0
     } else if let Ok(state) = rpc.chain().state(height) {
         let schedule = params_schedule(spec, &*state).map_err(RpcError::internal)?;
         schedule.at(height).block_reward.0

@@ -207,7 +207,10 @@ impl KernelState {
     /// Returns the version of parameter records that a node must support to follow the chain, once
     /// every signed record is in force.
     pub(crate) fn params_version(&self, chain: &TrackedChain) -> u32 {
-        let genesis_release = chain.genesis_document.axolotl().oldest_allowed_release;
+        let genesis_release = chain
+            .genesis_document
+            .initial_params()
+            .oldest_allowed_release;
         let mut version = chain
             .highest_params_record_version
             .max(genesis_release.map_or(0, OldestRelease::params_version));

@@ -173,7 +173,7 @@ impl DumpedSystemAccounts {
 
         let mut changes = Vec::new();
         if has_params_record(&state)? {
-            let genesis_fields = fields_of(&spec.genesis_params());
+            let genesis_fields = fields_of(&spec.initial_params);
             // `spec` lacks the account rules that `settings` name, so the comparison below would
             // not notice that a record removed them.
             if params.account_rules_contract.is_none()

@@ -887,7 +887,7 @@ fn transitions_after_a_timestamp_activated_fork_are_read_as_timestamps_not_heigh
             let flag = head.map(|head: u64| format!("--at-block={head}"));
             let genesis = with_config(config).to_string();
             let period = match import(&genesis, None, flag.as_deref().as_slice()) {
-                Ok(new) => Some(new.genesis.axolotl().timing.min_block_interval_ms),
+                Ok(new) => Some(new.genesis.initial_params().min_block_interval_ms),
                 Err(error) => {
                     assert!(
                         matches!(
@@ -935,7 +935,10 @@ fn an_axolotl_chain_continues_with_its_state_root() {
     );
     // Both have the same stand-ins for validators and authority.
     assert_eq!(new.genesis.axolotl(), old.axolotl());
-    assert_eq!((spec.chain_id(), spec.initial_gas_limit), (4242, 1 << 24));
+    assert_eq!(
+        (spec.chain_id(), spec.initial_params.gas_limit),
+        (4242, 1 << 24)
+    );
     for field in ["axolotl.validators", "axolotl.authorityKey"] {
         assert_eq!(
             reason(&new.report.unsupported_fields, field),
@@ -997,13 +1000,13 @@ fn scheduled_parameter_and_fork_changes_of_an_axolotl_chain_become_genesis_setti
         );
         let (spec, _) = ChainSpec::from_document(new.genesis).unwrap();
         assert_eq!(
-            (spec.initial_gas_limit, spec.osaka_time),
+            (spec.initial_params.gas_limit, spec.osaka_time),
             (gas_limit, osaka_time)
         );
         assert_eq!(
             (
-                spec.initial_base_fee_floor,
-                spec.requires_roles_from_genesis
+                spec.initial_params.base_fee_floor,
+                spec.initial_params.requires_account_roles
             ),
             (0, true)
         );

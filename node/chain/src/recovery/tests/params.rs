@@ -34,7 +34,7 @@ fn params_request(chain: &Chain, height: Option<Height>) -> (Hash, Bytes) {
 
 /// Asserts that the new parameters apply from block `first` on, and to no block below.
 fn assert_rules(chain: &Chain, first: u64) {
-    let old_gas_limit = chain.spec().genesis_params().gas_limit;
+    let old_gas_limit = chain.spec().initial_params.gas_limit;
     assert_ne!(old_gas_limit, NEW_GAS_LIMIT);
     let gas_limit = |height: u64| match height >= first {
         true => NEW_GAS_LIMIT,

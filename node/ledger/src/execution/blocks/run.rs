@@ -131,7 +131,8 @@ impl<'a> BlockExecution<'a> {
     /// block log.
     pub(super) fn reserve_for_building(&mut self, spec: &ChainSpec) {
         self.progress.keys_with_reserved_time = Some(BTreeSet::default());
-        self.progress.max_receipt_bytes = spec.block_limits().max_receipt_bytes();
+        let limits = spec.block_limits(&self.progress.rules.params);
+        self.progress.max_receipt_bytes = limits.max_receipt_bytes();
     }
 
     /// Drops the EVM, which keeps nothing from one transaction to the next except in its state.

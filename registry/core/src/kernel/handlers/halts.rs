@@ -46,18 +46,11 @@ pub(crate) fn review(state: &mut KernelState, out: &mut EffectCollector) {
 
     // The registry learns of blocks only from heartbeats. Its threshold must therefore allow for a
     // late heartbeat on top of the interval between empty blocks.
-    let empty_block_interval_ms = chain
-        .params
-        .as_of(head.next())
-        .params_before_scheduled_change
-        .empty_block_interval_ms;
-    let chain_threshold = chain
-        .genesis_document
-        .axolotl()
-        .timing
-        .halt_threshold(empty_block_interval_ms);
+    let params = chain.params.at(head.next());
+    let timing = chain.genesis_document.timing(&params);
+    let chain_threshold = timing.halt_threshold();
     let min_threshold =
-        Duration::from_millis(empty_block_interval_ms) + timings.unhealthy_after_silence;
+        Duration::from_millis(timing.empty_block_interval_ms) + timings.unhealthy_after_silence;
 
     let origin = chain.genesis_document.origin();
     let reports = HeadReports {

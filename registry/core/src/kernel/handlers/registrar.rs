@@ -353,7 +353,7 @@ impl Registrar<'_> {
 
         let chain = document.chain();
         let record = document.first_epoch_record();
-        let form = SignatureForm::short_if(document.axolotl().authority_signs_short_form);
+        let form = SignatureForm::short_if(document.initial_params().authority_signs_short_form);
         let signature = authority.sign(&record.signable(&chain).bytes(form));
         let signed_record = record.with_signature(signature);
 

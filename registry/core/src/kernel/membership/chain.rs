@@ -10,9 +10,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{
-    ChainParams, CommitCertificate, Epoch, EpochRecord, Fork, ForkChange, ForkSchedule,
-    GenesisAuthorities, Hash, Height, Member, NodeId, ParamsChange, ParamsSchedule, PublicKey,
-    SignedRecord, ValidatorSet, VolumeId,
+    CommitCertificate, Epoch, EpochRecord, Fork, ForkChange, ForkSchedule, GenesisAuthorities,
+    Hash, Height, Member, NodeId, ParamsChange, ParamsSchedule, PublicKey, SignedRecord,
+    ValidatorSet, VolumeId,
     genesis::GenesisDocument,
     ids::MAX_HEIGHT,
     membership::{MAX_EPOCH_STEP, RecordKind, changes_owners},
@@ -164,7 +164,7 @@ impl TrackedChain {
             successors_by_record_hash: BTreeMap::new(),
             ownership_history: OwnershipHistory::of([&record.record].into_iter()),
             authorities: document.axolotl().authorities(),
-            params: ChainParams::of_genesis(&document).into(),
+            params: document.initial_params().into(),
             last_params_epoch: None,
             highest_params_record_version: 0,
             oldest_linked_epoch: number,
@@ -381,7 +381,7 @@ impl TrackedChain {
 
         // Pass height 0 for the block that carried each record. The true height is unknown here,
         // and does not matter: a change without an activation height is in force once its epoch is.
-        let mut params = ParamsSchedule::from(ChainParams::of_genesis(&self.genesis_document));
+        let mut params = ParamsSchedule::from(self.genesis_document.initial_params());
         for (_, change) in changes_newest_first.iter().rev() {
             params = params.with_change_unchecked(change, Height(0));
         }

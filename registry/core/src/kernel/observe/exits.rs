@@ -24,13 +24,7 @@ pub(super) fn is_quorum_loss_proven(state: &KernelState, now: Now) -> bool {
     let Some(chain) = state.membership.chain() else {
         return false;
     };
-    if chain
-        .genesis_document
-        .axolotl()
-        .timing
-        .seal_veto_after_exits_ms
-        .is_none()
-    {
+    if !chain.genesis_document.has_exit_veto() {
         return false;
     }
 
@@ -81,13 +75,7 @@ pub(super) fn awaits_restarts(state: &KernelState, seats: &[Seat], now: Now) -> 
     let Some(chain) = state.membership.chain() else {
         return false;
     };
-    if chain
-        .genesis_document
-        .axolotl()
-        .timing
-        .seal_veto_after_exits_ms
-        .is_none()
-    {
+    if !chain.genesis_document.has_exit_veto() {
         return false;
     }
 

@@ -276,7 +276,7 @@ impl Replica {
     }
 
     fn base_fee(&self) -> u64 {
-        self.chain.spec().initial_base_fee_floor
+        self.chain.spec().initial_params.base_fee_floor
     }
 
     pub(super) fn height(&self) -> u64 {

@@ -143,7 +143,7 @@ fn a_besu_account_permissioning_contract_stays_in_force_with_the_account_rules_f
 
     let new = keeping(A).unwrap();
     assert_eq!(
-        json!(new.genesis.axolotl().account_rules_contract),
+        json!(new.genesis.initial_params().account_rules_contract),
         json!(A)
     );
     let of_contract =

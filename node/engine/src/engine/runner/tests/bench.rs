@@ -185,7 +185,7 @@ impl Bench {
                 chain: chain.spec().chain,
                 listen_address: "127.0.0.1:0".parse().unwrap(),
                 advertised_addresses: Vec::new(),
-                max_block_bytes: chain.spec().initial_max_block_bytes,
+                max_block_bytes: usize::try_from(chain.next_params().max_block_bytes).unwrap(),
                 peer_book_path: None,
                 agent_version: "axolotl/test".to_owned(),
             },
