@@ -11,6 +11,7 @@ mod documents;
 mod language;
 mod links;
 mod locks;
+mod params;
 mod reasons;
 mod registry_core;
 mod sizing;
