@@ -15,7 +15,7 @@ use std::{
 };
 
 use anyhow::Context;
-use axolotl_chain::{Backfill, RepairFault, StorageError, UnverifiedBlock};
+use axolotl_chain::{Backfill, RepairFault, StorageError, UnverifiedBlock, measure_cpu_time};
 use axolotl_common::{Height, certificate::CertificateError};
 use axolotl_engine::sync::require_speed;
 use axolotl_network::{PeerFault, speed::MinSpeed};
@@ -34,7 +34,7 @@ const MIN_ROUND_PAUSE: Duration = Duration::from_millis(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The chain counts as busy for this long after the last block with transactions.
 const BUSY_TTL: Duration = Duration::from_secs(2);
-/// While the chain is busy, the pause after a round is this many times the round's work time.
+/// While the chain is busy, the pause after a round is this many times the round's CPU time.
 const BUSY_PAUSE_FACTOR: u32 = 3;
 /// Backfill leaves the disk's size divided by this number free, or [`MAX_DISK_RESERVE_BYTES`] if
 /// that is less. A full disk would stop the node.
@@ -98,12 +98,12 @@ async fn fetch_missing_blocks(node: &Node, rate: Option<NonZeroU32>) -> anyhow::
                 backfill.heights_to_fetch(max_blocks, floor),
             ))
         };
-        let ((has_added_logged_blocks, wanted_heights), returned_backfill) =
+        let ((has_added_logged_blocks, wanted_heights), preparation_time, returned_backfill) =
             run_blocking(backfill, prepare_round).await?;
         backfill = returned_backfill;
 
         let work_time = if has_added_logged_blocks {
-            started_at.elapsed()
+            preparation_time
         } else {
             let Some(wanted) = wanted_heights else {
                 break;
@@ -141,7 +141,7 @@ async fn fetch_missing_blocks(node: &Node, rate: Option<NonZeroU32>) -> anyhow::
 }
 
 /// Fetches `chunks`, which are ordered from the highest down, and stores those above the first one
-/// that fails. Returns how long verifying and writing took.
+/// that fails. Returns the CPU time of verifying and writing.
 async fn run_round(
     node: &Node,
     backfill: Backfill,
@@ -183,7 +183,6 @@ async fn run_round(
         }
     }
 
-    let work_started_at = Instant::now();
     let verify_and_write = move |backfill: &mut Backfill| {
         let first_rejected = arrived
             .iter()
@@ -193,7 +192,7 @@ async fn run_round(
         backfill.write()?;
         Ok(first_rejected)
     };
-    let (first_rejected, backfill) = run_blocking(backfill, verify_and_write).await?;
+    let (first_rejected, work_time, backfill) = run_blocking(backfill, verify_and_write).await?;
 
     if let Some((index, error)) = first_rejected {
         let chunk = &chunks[index];
@@ -213,15 +212,18 @@ async fn run_round(
         planner.record_failure(chunk, FetchFailure::WrongBlock, Instant::now());
     }
 
-    Ok((work_started_at.elapsed(), backfill))
+    Ok((work_time, backfill))
 }
 
-/// Runs `work` on the blocking pool, and returns its result together with `backfill`.
+/// Runs `work` on the blocking pool, and returns its result, its CPU time and `backfill`.
 async fn run_blocking<T: Send + 'static>(
     mut backfill: Backfill,
     work: impl FnOnce(&mut Backfill) -> Result<T, StorageError> + Send + 'static,
-) -> anyhow::Result<(T, Backfill)> {
-    let task = tokio::task::spawn_blocking(move || Ok((work(&mut backfill)?, backfill)));
+) -> anyhow::Result<(T, Duration, Backfill)> {
+    let task = tokio::task::spawn_blocking(move || {
+        let (outcome, cpu_time) = measure_cpu_time(|| work(&mut backfill));
+        Ok((outcome?, cpu_time, backfill))
+    });
     task.await.context("adding older blocks panicked")?
 }
 

@@ -1,13 +1,12 @@
 //! Limits background work to a share of one core, by pausing in proportion to the time worked.
 //!
 //! A low scheduling priority would not suffice: it counts only within one session or cgroup, and
-//! not against a container's CPU quota. Work is measured in wall-clock time, so the pauses also
-//! grow when the disk or the machine is busy.
+//! not against a container's CPU quota. Work is the CPU time of the calling thread. In wall-clock
+//! time, waiting for a core would count too, and a busy machine would lengthen every pause.
 
-use std::{
-    mem,
-    time::{Duration, Instant},
-};
+use std::{mem, time::Duration};
+
+use rustix::time::{ClockId, clock_gettime};
 
 /// The least amount of work between two pauses. Shorter pauses would be mostly overhead.
 const MIN_WORK_SLICE: Duration = Duration::from_millis(5);
@@ -20,25 +19,26 @@ pub const MAX_PAUSE: Duration = Duration::from_secs(10);
 pub struct DutyCycle {
     work_percent: u32,
     worked_since_pause: Duration,
-    resumed_at: Instant,
+    /// The thread's CPU clock at the end of the last pause.
+    resumed_at_cpu_time: Duration,
 }
 
 impl DutyCycle {
-    /// Starts timing work that may take `percent` of the time.
+    /// Starts timing the calling thread, which may use `percent` of a core.
     pub fn new(percent: u8) -> Self {
         Self {
             work_percent: percent.clamp(1, 100).into(),
             worked_since_pause: Duration::ZERO,
-            resumed_at: Instant::now(),
+            resumed_at_cpu_time: thread_cpu_time(),
         }
     }
 
     /// Calls `wait` with the pause that is due, which may be zero. The time spent in `wait` does
     /// not count as work.
     pub fn rest<T>(&mut self, wait: impl FnOnce(Duration) -> T) -> T {
-        let pause = self.pause_after(self.resumed_at.elapsed());
-        let outcome = wait(pause);
-        self.resumed_at = Instant::now();
+        let work = thread_cpu_time().saturating_sub(self.resumed_at_cpu_time);
+        let outcome = wait(self.pause_after(work));
+        self.resumed_at_cpu_time = thread_cpu_time();
         outcome
     }
 
@@ -54,9 +54,31 @@ impl DutyCycle {
     }
 }
 
+fn thread_cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime)
+        .try_into()
+        .unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
+    use std::{convert::identity, sync::mpsc};
+
     use super::*;
+
+    #[test]
+    fn only_time_on_a_core_causes_a_pause() {
+        let mut cycle = DutyCycle::new(20);
+
+        // To its CPU clock, a blocked thread looks like one that waits for a core.
+        let (_sender, nothing) = mpsc::sync_channel::<()>(0);
+        nothing.recv_timeout(20 * MIN_WORK_SLICE).unwrap_err();
+        assert_eq!(cycle.rest(identity), Duration::ZERO);
+
+        let started = thread_cpu_time();
+        while thread_cpu_time() < started + MIN_WORK_SLICE {}
+        assert!(cycle.rest(identity) >= 4 * MIN_WORK_SLICE);
+    }
 
     #[test]
     fn pauses_limit_work_to_the_configured_percentage_of_time() {

@@ -120,7 +120,7 @@ pub use axolotl_common::{Timeline, TimelineAncestry};
 pub use backfill::Backfill;
 pub use chain::Chain;
 pub use checkpoint::CheckpointScheduler;
-pub use cpu_budget::CpuBudget;
+pub use cpu_budget::{CpuBudget, measure_cpu_time};
 pub use dump::{DumpError, DumpProgress, StateDumpCounts, dump_state};
 pub use error::{
     FatalFault, RepairFault, ReplayFault, StateUnavailable, StorageError, UnusableStore,

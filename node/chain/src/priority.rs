@@ -4,7 +4,10 @@ use std::thread;
 
 use rustix::process::nice;
 
-use super::{FatalFault, StorageError};
+use super::{
+    FatalFault, StorageError,
+    cpu_budget::{add_delegated_cpu_time, measure_cpu_time},
+};
 
 /// Gives a thread a third of the CPU share of a normal one. With less, checkpoints would fall
 /// behind when several nodes share a machine, and publishing would then wait for them.
@@ -19,7 +22,7 @@ pub(super) fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> Resul
     let work_at_low_priority = || {
         // If the system refuses, work at normal priority: that only delays other threads.
         let _ = nice(NICENESS);
-        work()
+        measure_cpu_time(work)
     };
 
     let outcome = thread::scope(|scope| {
@@ -28,5 +31,7 @@ pub(super) fn at_low_priority<T: Send>(work: impl FnOnce() -> T + Send) -> Resul
             .map_err(FatalFault::ThreadSpawn)?;
         worker.join().map_err(|_| FatalFault::ThreadPanic)
     });
-    outcome.map_err(StorageError::fatal)
+    let (result, cpu_time) = outcome.map_err(StorageError::fatal)?;
+    add_delegated_cpu_time(cpu_time);
+    Ok(result)
 }

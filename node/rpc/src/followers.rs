@@ -13,13 +13,15 @@ use std::{
     time::Duration,
 };
 
-use axolotl_chain::{Head, RawBlock, ServedBlock, StateSyncPriority, StorageError, serve_snapshot};
+use axolotl_chain::{
+    Head, RawBlock, ServedBlock, StateSyncPriority, StorageError, measure_cpu_time, serve_snapshot,
+};
 use axolotl_common::{Epoch, Height, SignedRecord, membership::RecordKind};
 use axolotl_jsonrpc::reasons::{BLOCK_NOT_HELD, FOLLOWERS_NOT_SERVED};
 use parking_lot::Mutex;
 use tokio::{
     sync::Semaphore,
-    time::{Instant, sleep, timeout},
+    time::{sleep, timeout},
 };
 
 use self::protocol::{
@@ -40,7 +42,7 @@ const MAX_WAITING_FOLLOWERS: usize = 512;
 /// The most requests for old blocks or state that are served at once.
 const MAX_BULK_REQUESTS: usize = 2;
 /// While transactions wait, a bulk request keeps its permit after it is answered, for this many
-/// times as long as it took, but at most for [`MAX_BUSY_PAUSE`].
+/// times its CPU time, but at most for [`MAX_BUSY_PAUSE`].
 const BUSY_PAUSE_FACTOR: u32 = 3;
 const MAX_BUSY_PAUSE: Duration = Duration::from_millis(500);
 /// An answer is filled up to this size. Its first block, or first list of receipts, is sent even if
@@ -99,13 +101,14 @@ pub(super) async fn answer(rpc: &RpcCall, params: &Params<'_>) -> Answer {
         .bulk_permits
         .acquire(rpc.caller.client)
         .await;
-    let started_at = Instant::now();
-    let answer = rpc.read(move |rpc| reply(rpc, request)).await;
+    let (answer, cpu_time) = rpc
+        .read(move |rpc| Ok(measure_cpu_time(|| reply(rpc, request))))
+        .await?;
 
     // While the chain has work, slow down bulk requests by keeping the permit a little longer.
     let is_chain_busy = rpc.context.txpool.stats().executable_count > 0;
     if is_chain_busy {
-        let pause = MAX_BUSY_PAUSE.min(started_at.elapsed() * BUSY_PAUSE_FACTOR);
+        let pause = MAX_BUSY_PAUSE.min(cpu_time * BUSY_PAUSE_FACTOR);
         // Each of these tasks holds a permit, which bounds their number.
         tokio::spawn(async move {
             sleep(pause).await;
