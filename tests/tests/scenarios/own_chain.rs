@@ -11,6 +11,7 @@ mod restore;
 mod routine;
 mod settings;
 mod spares;
+mod successor;
 mod supervision;
 mod through_the_gateway;
 mod tokens;

@@ -11,7 +11,8 @@ use super::Machine;
 
 const DATA: &str = "chain/nodes/node1/data";
 /// Stores 42 in the slot with the hash of its creator, and deploys code that returns the slot with the hash of its caller.
-const BYTECODE: &str = "0x335f52602a60205f20556d335f5260205f20545f5260205ff35f52600e6012f3";
+pub(super) const BYTECODE: &str =
+    "0x335f52602a60205f20556d335f5260205f20545f5260205ff35f52600e6012f3";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_chain_with_contracts_is_dumped_and_imported_to_the_same_root() -> anyhow::Result<()> {

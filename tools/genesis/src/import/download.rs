@@ -8,8 +8,8 @@
 //! ```
 //!
 //! No method is trusted to be complete. Its result must have the state root of the head, or the
-//! next method is tried. Each step saves its progress in a [`DownloadDirectory`], so the same command
-//! resumes after an interruption.
+//! next method is tried. An Axolotl chain is always replayed. Each step saves its progress in a
+//! [`DownloadDirectory`], so the same command resumes after an interruption.
 //!
 //! A *rehearsal* is a trial import under another chain ID, while the old chain still runs. The
 //! final import reuses the keys (addresses and slots) that a rehearsal found.
@@ -17,6 +17,7 @@
 mod directory;
 mod journal;
 mod keys;
+mod own_replay;
 mod pages;
 mod storage;
 #[cfg(test)]
@@ -38,8 +39,9 @@ use indicatif::ProgressBar;
 use serde::{Deserialize, Serialize};
 
 use self::{
-    directory::{DownloadDirectory, GENESIS, KEYS, PAGES, REPLAY, TEMPLATE, VALUES},
+    directory::{DownloadDirectory, GENESIS, KEYS, OWN_REPLAY, PAGES, REPLAY, TEMPLATE, VALUES},
     keys::{Key, StateKeyCollector},
+    own_replay::OwnReplay,
     traces::NoWorkingTracer,
 };
 use super::{
@@ -51,6 +53,7 @@ use super::{
     read_settings,
     replay::{self, Replay, ReplayFault},
     report::ImportReport,
+    translate::OldChainClient,
     write_template,
 };
 
@@ -163,12 +166,19 @@ impl<'a> OldStateDownload<'a> {
 
         // Check the settings first, so that a mistake is not reported only after the download.
         let accounts = &mut AccountCollector::new(self.directory.path());
-        read_settings(self.open_genesis()?, true, options, accounts, self.progress)
-            .map_err(|error| in_file(error, self.genesis_file_name.as_deref()))?;
+        let (settings, _) =
+            read_settings(self.open_genesis()?, true, options, accounts, self.progress)
+                .map_err(|error| in_file(error, self.genesis_file_name.as_deref()))?;
+
+        let is_own_chain = settings.report.old_chain_client == Some(OldChainClient::Axolotl);
+        let mut methods = if is_own_chain {
+            vec![Method::Replay]
+        } else {
+            vec![Method::Pages, Method::Replay, Method::Traces]
+        };
 
         // Start with the method that worked in the rehearsal. The old chain is frozen during the
         // final import, so time spent on a method that is known to fail would be downtime.
-        let mut methods = [Method::Pages, Method::Replay, Method::Traces];
         methods.sort_by_key(|method| Some(*method) != self.directory.rehearsed_method());
 
         let mut failures: Vec<anyhow::Error> = Vec::new();
@@ -184,6 +194,7 @@ impl<'a> OldStateDownload<'a> {
 
             let outcome = match method {
                 Method::Pages => self.by_pages(options),
+                Method::Replay if is_own_chain => self.by_own_replay(options, follows_head),
                 Method::Replay => self.by_replay(options, follows_head),
                 Method::Traces => self.by_traces(options),
             };
@@ -274,8 +285,7 @@ impl<'a> OldStateDownload<'a> {
         self.convert(&dump, options)
     }
 
-    /// Imports the state by executing the old blocks to find its keys. With `follows_head`, the
-    /// target then moves to the node's newest block, because the replay may have taken hours.
+    /// Imports the state by executing the old blocks to find its keys.
     fn by_replay(
         &mut self,
         options: &mut ImportOptions,
@@ -287,11 +297,51 @@ impl<'a> OldStateDownload<'a> {
         let head = target(options).head.number;
         let mut replay = Replay::open(self.node, genesis, &path, head, self.progress)?;
 
-        self.note(&match replay.next_height() {
-            first if first <= head => format!("Executing the blocks from {first} to {head}"),
+        let first = replay.next_height();
+        self.execute_blocks(first, options, follows_head, |head| replay.advance(head))?;
+
+        let (mut keys, _) = self.untraced_keys(options)?;
+        let findings = replay.finish(|address, slot| keys.add(Key { address, slot }))?;
+        let mut report = self.by_keys(keys, options)?;
+        report.new_rules_comparison = findings.new_rules_comparison;
+        report.first_transaction_hash = findings.first_transaction_hash;
+        Ok(report)
+    }
+
+    /// Works like [`Self::by_replay`] for an Axolotl chain.
+    fn by_own_replay(
+        &mut self,
+        options: &mut ImportOptions,
+        follows_head: bool,
+    ) -> anyhow::Result<ImportReport> {
+        let genesis = self.directory.file(GENESIS);
+        let directory = self.directory.file(OWN_REPLAY);
+        let mut replay = OwnReplay::open(self.node, &genesis, &directory, self.progress)?;
+
+        let first = replay.next_height();
+        self.execute_blocks(first, options, follows_head, |head| {
+            replay.advance(head.number)
+        })?;
+
+        let (mut keys, _) = self.untraced_keys(options)?;
+        replay.finish(&mut keys)?;
+        self.by_keys(keys, options)
+    }
+
+    /// Lets `advance` execute the blocks from `first` up to the target. With `follows_head`, the
+    /// target then moves to the node's newest block, because the execution may have taken hours.
+    fn execute_blocks(
+        &mut self,
+        first: u64,
+        options: &mut ImportOptions,
+        follows_head: bool,
+        mut advance: impl FnMut(OldHead) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        self.note(&match target(options).head.number {
+            head if first <= head => format!("Executing the blocks from {first} to {head}"),
             _ => "All blocks were executed before".to_owned(),
         });
-        replay.advance(target(options).head)?;
+        advance(target(options).head)?;
 
         for _ in 0..MAX_CATCH_UP_PASSES {
             // Moving the target would discard any values that have been downloaded.
@@ -302,15 +352,9 @@ impl<'a> OldStateDownload<'a> {
                 break;
             }
             self.set_target(self.node.ancestry(None)?, options)?;
-            replay.advance(target(options).head)?;
+            advance(target(options).head)?;
         }
-
-        let (mut keys, _) = self.untraced_keys(options)?;
-        let findings = replay.finish(|address, slot| keys.add(Key { address, slot }))?;
-        let mut report = self.by_keys(keys, options)?;
-        report.new_rules_comparison = findings.new_rules_comparison;
-        report.first_transaction_hash = findings.first_transaction_hash;
-        Ok(report)
+        Ok(())
     }
 
     /// Imports the state by having the node trace its blocks to find the keys.
@@ -328,13 +372,7 @@ impl<'a> OldStateDownload<'a> {
         let scratch = self.directory.path();
         let head = target(options).head.number;
         let mut keys = StateKeyCollector::new(scratch);
-        let origin = keys.add_untraced(
-            self.node,
-            self.open_genesis()?,
-            head,
-            scratch,
-            self.progress,
-        )?;
+        let origin = keys.add_untraced(self.open_genesis()?, head, scratch, self.progress)?;
         Ok((keys, origin.first_block().0))
     }
 
@@ -416,7 +454,8 @@ impl<'a> OldStateDownload<'a> {
         let has_progress = [PAGES, KEYS, VALUES]
             .iter()
             .any(|journal| directory.has_progress(journal))
-            || directory.file(REPLAY).exists();
+            || directory.file(REPLAY).exists()
+            || directory.file(OWN_REPLAY).exists();
 
         match error {
             None if is_rehearsal && self.last_tried_method != Method::Pages => {

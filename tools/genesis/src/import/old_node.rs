@@ -425,6 +425,6 @@ pub(crate) fn is_unsupported(error: &anyhow::Error) -> bool {
 }
 
 /// Returns whether an Axolotl node answered that it does not hold the requested block.
-fn is_not_held(error: &anyhow::Error) -> bool {
+pub(super) fn is_not_held(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(CallError::Refused { reason: Some(code), .. }) if code == "block_not_held")
 }

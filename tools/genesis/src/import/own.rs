@@ -36,7 +36,7 @@ const GOVERNANCE_FIELDS: [&str; 7] = [
     "changeDelayMs",
 ];
 /// The number of storage slots that the schedules take: one for forks, eleven for parameters.
-pub(super) const SCHEDULE_SLOTS: u8 = 12;
+const SCHEDULE_SLOTS: u8 = 12;
 
 /// Returns whether a genesis was written for Axolotl, and not for another client.
 pub(super) fn is_axolotl_genesis(document: &Map<String, Value>) -> bool {

@@ -31,7 +31,7 @@ use std::{
 };
 
 use alloy_primitives::{Address, B256};
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, bail};
 use axolotl_files::FileError;
 use indicatif::ProgressBar;
 
@@ -50,7 +50,7 @@ use super::{
     heights::{OldHead, REORG_DEPTH},
     in_file,
     old_node::{OldHeadFault, OldNode, is_unsupported},
-    own, reader,
+    reader,
     translate::OldChainClient,
 };
 
@@ -118,10 +118,6 @@ impl ReplayGenesis {
         };
 
         let (document, accounts) = read()?;
-        ensure!(
-            !own::is_axolotl_genesis(&document),
-            ReplayFault::Client(OldChainClient::Axolotl)
-        );
         let rules = OldChainRules::of(&UntranslatedSettings::of(document)?)?;
 
         let mut digest = B256::ZERO;

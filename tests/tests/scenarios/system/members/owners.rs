@@ -87,6 +87,17 @@ impl Owners {
         self.machines.launch(machine, "node", script)
     }
 
+    /// Replaces the spare on a machine by a new node, which joins by state sync.
+    pub(super) async fn replace_spare(&self, machine: u8) -> anyhow::Result<()> {
+        self.switch_off(machine)?;
+        let start_over =
+            "rm -r data && axolotl keys init --node-id node1$K --data-dir data --json >key.json
+            sed -i s/=node$K/=node1$K/ node.env && echo SYNC=snapshot >>node.env";
+        self.machines.run(machine, start_over).await?;
+        self.machines.until(machine, ENDORSE, TIMEOUT).await?;
+        self.supervise(machine)
+    }
+
     pub(super) fn switch_off(&self, machine: u8) -> anyhow::Result<()> {
         self.machines.signal(machine, "", Signal::KILL).map(drop)
     }

@@ -11,6 +11,8 @@ use crate::system::own_machines::section;
 
 const PAGE: &str = "docs/consortium.md";
 const RECIPIENT: &str = "0x000000000000000000000000000000000000dEaD";
+/// The least lag at which `SYNC=snapshot` copies a state.
+const STATE_SYNC_LAG: u64 = 8;
 
 /// Returns the commands that have this mark in a section of the manual.
 fn documented(title: &str, mark: &str) -> anyhow::Result<String> {
@@ -94,6 +96,30 @@ async fn after_two_of_four_members_vanish_the_advised_steps_start_a_new_chain_wi
             .run(1, &format!("{send} http://127.0.0.1:8546"))
             .await?,
     )?;
+
+    // The spare that will serve as the old node fetches the transfer's block, but never has the
+    // state before it.
+    let ask = |method: &str, params: Value, filter: &str| {
+        let body = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
+        format!("curl --silent --fail --json '{body}' http://127.0.0.1:8546 | jq -e '{filter}'")
+    };
+    let sent_at = owners.status().await?.height.0;
+    owners
+        .wait("the chain to age", |status| {
+            ensure!(status.height.0 > sent_at + 2 * STATE_SYNC_LAG);
+            Ok(())
+        })
+        .await?;
+    owners.replace_spare(11).await?;
+    let has_first_block = ask("eth_getBlockByNumber", json!(["0x1", false]), ".result");
+    machines.until(11, &has_first_block, TIMEOUT).await?;
+    let old_balance = json!([RECIPIENT, sent["receipt"]["blockNumber"]]);
+    let lacks_old_state = ask(
+        "eth_getBalance",
+        old_balance,
+        ".error.message | test(\"state sync\")",
+    );
+    machines.run(11, &lacks_old_state).await?;
 
     vanish(&owners, 3)?;
     vanish(&owners, 4)?;

@@ -14,7 +14,7 @@ use anyhow::Context;
 use axolotl_files::{At, FileError, remove_if_exists};
 use serde::{Deserialize, Serialize};
 
-use super::{Method, journal, traces};
+use super::{Method, journal, own_replay, traces};
 use crate::import::{
     heights::{OldChainAncestry, OldHead},
     old_node::OldNode,
@@ -31,6 +31,8 @@ pub(super) const VALUES: &str = "values.journal";
 pub(super) const KEYS: &str = "keys.journal";
 /// The replay's database. The replay checks for itself that the database is of the node's chain.
 pub(super) const REPLAY: &str = "replay.redb";
+/// The directory of the replay of an Axolotl chain, which checks the same.
+pub(super) const OWN_REPLAY: &str = "replay";
 
 /// Records which chain and block the files in the directory belong to.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -182,6 +184,7 @@ impl DownloadDirectory {
     pub(super) fn remove(self) -> Result<(), FileError> {
         self.discard(&[PAGES, KEYS, VALUES])?;
         remove_if_exists(&self.file(REPLAY))?;
+        own_replay::remove(&self.file(OWN_REPLAY))?;
         remove_if_exists(&self.file(BOOKMARK))?;
         fs::remove_dir(&self.path).at("remove", &self.path)
     }

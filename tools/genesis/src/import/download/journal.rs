@@ -92,7 +92,8 @@ impl<C: Serialize> DownloadJournal<C> {
         Ok(())
     }
 
-    fn save_checkpoint(&mut self) -> Result<(), FileError> {
+    /// Makes the last commit durable now.
+    pub(super) fn save_checkpoint(&mut self) -> Result<(), FileError> {
         if let Some(committed) = &self.committed_length_and_cursor {
             self.file.get_ref().sync_data().at("sync", &self.path)?;
             save(&checkpoint_path(&self.path), committed)?;

@@ -1,6 +1,10 @@
 //! The addresses and slots that the old state may hold. A superfluous key costs only a read.
 
-use std::{iter, path::Path};
+use std::{
+    io::{BufRead, Read},
+    iter,
+    path::Path,
+};
 
 use alloy_eips::{
     eip2935::{HISTORY_SERVE_WINDOW, HISTORY_STORAGE_ADDRESS},
@@ -9,24 +13,19 @@ use alloy_eips::{
     eip7251::CONSOLIDATION_REQUEST_PREDEPLOY_ADDRESS,
 };
 use alloy_primitives::{Address, B256, U256};
-use axolotl_common::{Epoch, Origin, membership::RecordKind, registry_api::PastEpochChange};
+use axolotl_common::Origin;
 use axolotl_files::FileError;
-use axolotl_ledger::{
-    forks::FORKS_ADDRESS,
-    genesis::read_address,
-    permissions::{PERMISSIONS_ADDRESS, REPLACEABLE_SLOT},
-};
+use axolotl_ledger::genesis::read_address;
 use axolotl_storage::sorter::ExternalSorter;
 use indicatif::ProgressBar;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use super::journal::DownloadJournal;
 use crate::import::{
     InputFile,
     accounts::{AccountCollector, OldStateEntry},
-    in_file,
-    old_node::OldNode,
-    own, reader,
+    begin_progress_step, in_file, reader,
 };
 
 /// The slots of the beacon roots contract, which has two ring buffers (EIP-4788).
@@ -104,7 +103,6 @@ impl StateKeyCollector {
     /// contracts and of the genesis. Returns the origin of the old chain.
     pub(super) fn add_untraced(
         &mut self,
-        node: &OldNode,
         genesis: Option<InputFile<'_>>,
         head: u64,
         scratch: &Path,
@@ -118,7 +116,6 @@ impl StateKeyCollector {
             (BEACON_ROOTS_ADDRESS, BEACON_ROOT_SLOTS),
             (WITHDRAWAL_REQUEST_PREDEPLOY_ADDRESS, QUEUE_SLOTS),
             (CONSOLIDATION_REQUEST_PREDEPLOY_ADDRESS, QUEUE_SLOTS),
-            (FORKS_ADDRESS, own::SCHEDULE_SLOTS.into()),
         ] {
             self.add_account(address, (0..slots).map(|slot| B256::from(U256::from(slot))))?;
         }
@@ -137,9 +134,6 @@ impl StateKeyCollector {
             Ok(self.add(Key { address, slot })?)
         })?;
 
-        if own::is_axolotl_genesis(&document) {
-            self.add_administrators(node)?;
-        }
         let document = Value::Object(document);
         self.add_addresses_in(&document)?;
         Ok(Origin::of_document(&document).unwrap_or_default())
@@ -162,33 +156,21 @@ impl StateKeyCollector {
         }
     }
 
-    /// Adds the slots of the roles that the epoch records of an Axolotl chain granted.
-    fn add_administrators(&mut self, node: &OldNode) -> anyhow::Result<()> {
-        self.add_account(PERMISSIONS_ADDRESS, [B256::from(REPLACEABLE_SLOT)])?;
-
-        let mut after = Epoch(0);
-        loop {
-            let page: Vec<PastEpochChange> =
-                node.get("axolotl_getEpochRecords", &json!([after]))?;
-            for past in &page {
-                if let RecordKind::Params(change) = &past.signed_record.record.kind
-                    && let Some(roles) = change
-                        .request()
-                        .and_then(|request| request.new_values.administrator_changes())
-                {
-                    let slots = roles
-                        .accounts_to_grant
-                        .iter()
-                        .map(|account| Address::new(account.0).into_word());
-                    self.add_account(PERMISSIONS_ADDRESS, slots)?;
-                }
-            }
-
-            match page.last() {
-                Some(last) if last.epoch > after => after = last.epoch,
-                _ => return Ok(()),
-            }
+    /// Adds the encoded keys in a journal.
+    pub(super) fn add_journal(
+        &mut self,
+        journal: &mut DownloadJournal<u64>,
+        progress: &ProgressBar,
+    ) -> anyhow::Result<()> {
+        begin_progress_step(progress, "sorting", journal.committed_bytes());
+        let mut records = journal.read_from(0)?;
+        let mut record = [0; Key::BYTES];
+        while !records.fill_buf()?.is_empty() {
+            records.read_exact(&mut record)?;
+            self.add(Key::decode(&record))?;
+            progress.inc(Key::BYTES as u64);
         }
+        Ok(())
     }
 
     /// Returns the keys above `last` in order, each once.

@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    io::{BufRead, Read, Write},
+    io::Write,
     ops::RangeInclusive,
     path::Path,
 };
@@ -67,14 +67,14 @@ const TRACERS: [Tracer; 3] = [Tracer::StateDiff, Tracer::Prestate, Tracer::Scrip
 /// No tracer works. The string has one line for each tracer's failure.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "the node cannot trace its blocks:\n{0}\nTraces need an archive node with Besu's TRACE API, geth's debug API or Axolotl's \
-     STATE_HISTORY=all (docs/migration.md)."
+    "the node cannot trace its blocks:\n{0}\nTraces need an archive node with Besu's TRACE API or geth's debug API. For an Axolotl \
+     chain, pass its genesis file (docs/migration.md)."
 )]
 pub(super) struct NoWorkingTracer(String);
 
 #[derive(Clone, Copy)]
 enum Tracer {
-    /// Besu and Axolotl.
+    /// Besu.
     StateDiff,
     /// geth. Without the diff mode, it omits created contracts.
     Prestate,
@@ -205,15 +205,7 @@ pub(super) fn collect(
         weight = 0;
     }
 
-    begin_progress_step(progress, "sorting", journal.committed_bytes());
-    let mut records = journal.read_from(0)?;
-    let mut record = [0; Key::BYTES];
-    while !records.fill_buf()?.is_empty() {
-        records.read_exact(&mut record)?;
-        keys.add(Key::decode(&record))?;
-        progress.inc(Key::BYTES as u64);
-    }
-    Ok(())
+    keys.add_journal(&mut journal, progress)
 }
 
 /// Tries the tracers in turn, and leaves the one that works in front.
