@@ -4,11 +4,12 @@
 //! nodes afterwards: by this command, by the archiver, or by the registry's history reader. Those
 //! blocks are *deferred*. All others are loaded into the chain before it starts.
 
+mod sharing;
+
 use std::{
     cmp::Reverse,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use anyhow::{Context, anyhow, ensure};
@@ -17,18 +18,13 @@ use axolotl_chain::{
     stored::{StoppedNodeBlocks, StoredHistory},
 };
 use axolotl_client::{output, registry::RegistryClient};
-use axolotl_common::{
-    BlockRanges, Height,
-    registry_api::{CatchUpProgress, StatusResponse},
-};
+use axolotl_common::{BlockRanges, Height};
 use axolotl_registry_server::restored_from;
 use axolotl_settings::{Role, SettingSources};
 use tempfile::TempDir;
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    time::{Instant, sleep},
-};
+use tokio::signal::unix::{SignalKind, signal};
 
+use self::sharing::await_backfill;
 use super::{
     backup::Backup,
     pipeline::PlannedRestore,
@@ -50,9 +46,6 @@ use crate::{
 const MAX_BATCH_BLOCKS: u64 = 4_096;
 /// A batch ends with the block that brings it to this size.
 const MAX_BATCH_BYTES: usize = 16 << 20;
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The wait for the nodes ends when none has added a block for this long.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const INTERRUPTED_MESSAGE: &str = "interrupted; keep the backup and the old disks in place, and repeat this command or leave it to the registry";
 
 /// Several sources of one chain's blocks. A block is read from the first source that has it with
@@ -419,39 +412,6 @@ impl DeferredHistoryDelivery {
             );
         }
         Ok(())
-    }
-}
-
-/// Waits until no healthy node is backfilling blocks at or above `floor`. Returns `false` if the
-/// nodes make no progress for [`STALL_TIMEOUT`].
-async fn await_backfill(registry: &RegistryClient, floor: Height) -> anyhow::Result<bool> {
-    let mut fewest_remaining = u64::MAX;
-    let mut deadline = Instant::now();
-    loop {
-        let status: StatusResponse = registry.status().await?;
-        let remaining_blocks = status
-            .nodes
-            .values()
-            .filter_map(|node| match node.catch_up_progress {
-                Some(CatchUpProgress::History {
-                    oldest_block: oldest,
-                    ..
-                }) if node.is_healthy => oldest.0.checked_sub(floor.0),
-                _ => None,
-            })
-            .fold(0, u64::saturating_add);
-        if remaining_blocks == 0 {
-            return Ok(true);
-        }
-
-        if remaining_blocks < fewest_remaining {
-            fewest_remaining = remaining_blocks;
-            deadline = Instant::now() + STALL_TIMEOUT;
-        }
-        if Instant::now() >= deadline {
-            return Ok(false);
-        }
-        sleep(POLL_INTERVAL).await;
     }
 }
 
