@@ -11,6 +11,7 @@
 
 mod disown;
 pub(crate) mod follow;
+pub(crate) mod growth;
 mod history;
 pub(crate) mod inspect;
 mod known;
@@ -147,10 +148,10 @@ struct TakeArgs {
     /// Read the chain from this node only [default: one with the most blocks that does not vote, else not the leader].
     #[arg(id = "source", long = "source", value_name = "NODE")]
     source_node: Option<NodeId>,
-    /// Share of one core that the node spends on reading, and then this command on verifying.
+    /// Share of one core that the node spends on reading, and then this command on verifying. New blocks of --follow are exempt.
     #[arg(long, value_name = "1-100", default_value_t = DEFAULT_CPU_PERCENT, value_parser = value_parser!(u8).range(1..=100))]
     cpu_percent: u8,
-    /// Most bytes that are transferred per second.
+    /// Most bytes that are transferred per second. New blocks of --follow are exempt.
     #[arg(long = "max-rate", value_name = "SIZE", default_value = "32m", value_parser = rate)]
     #[arg(id = "max_rate")]
     max_bytes_per_second: u64,

@@ -3,6 +3,8 @@
 //! Their fields are private, because a chain may have replaced any of them long ago. Code that
 //! needs a value in force asks a [`ParamsSchedule`](crate::ParamsSchedule).
 
+use std::time::Duration;
+
 use serde::Deserialize;
 
 use super::{ConsensusTiming, GenesisDocument};
@@ -49,6 +51,11 @@ impl GenesisDocument {
     /// intervals of `params`.
     pub fn timing(&self, params: &ChainParams) -> ConsensusTiming {
         params.timing(&self.axolotl_section.timing)
+    }
+
+    /// Returns the longest interval between empty blocks that the chain can have at any height.
+    pub fn max_empty_block_interval(&self) -> Duration {
+        Duration::from_millis(self.axolotl_section.timing.max_empty_block_interval_ms())
     }
 
     /// Returns whether the genesis has `exitVetoMs`, which no record can change.

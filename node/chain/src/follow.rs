@@ -14,7 +14,7 @@ use std::{convert::Infallible, sync::Arc};
 use alloy_consensus::Header;
 use alloy_primitives::B256;
 use axolotl_common::{
-    Epoch, FinalityProof, Hash, Height, SignedRecord,
+    ChainParams, Epoch, FinalityProof, Hash, Height, ParamsSchedule, SignedRecord,
     certificate::CertificateError,
     membership::{PlannedRecordFault, check_planned},
     owners::check_motion_expiry,
@@ -92,6 +92,8 @@ pub(crate) struct EpochTransitionVerifier {
     /// The last block that was followed; `None` at the genesis.
     last_verified_block: Option<RawBlock>,
     timelines: TimelineAncestry,
+    /// The parameters that the records so far have set.
+    params: ParamsSchedule,
 }
 
 impl EpochTransitionVerifier {
@@ -99,6 +101,7 @@ impl EpochTransitionVerifier {
     pub(crate) fn new(spec: Arc<ChainSpec>) -> Self {
         let tip = Tip::genesis(&spec);
         Self {
+            params: spec.initial_params.into(),
             spec,
             tip,
             last_verified_block: None,
@@ -112,6 +115,11 @@ impl EpochTransitionVerifier {
 
     pub(crate) fn timelines(&self) -> &TimelineAncestry {
         &self.timelines
+    }
+
+    /// Returns the parameters of the block above the last one that was followed.
+    pub(crate) fn next_params(&self) -> ChainParams {
+        self.params.at(self.tip.head.height().next())
     }
 
     /// Returns the tip after the last block that was followed.
@@ -208,6 +216,13 @@ impl EpochTransitionVerifier {
                     height,
                     why: Box::new(why),
                 })?;
+
+            if let Some(change) = signed.record.kind.params() {
+                self.params = self
+                    .params
+                    .as_of(height)
+                    .with_change_unchecked(change, height);
+            }
         }
 
         self.tip = parent_tip.after_block(spec, &block, hash, &raw.proof);

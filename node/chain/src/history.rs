@@ -45,6 +45,10 @@ pub struct ChainEndSummary {
     /// The owners, if the chain has any.
     #[serde(rename = "ownership")]
     pub chain_ownership: Option<Ownership>,
+    /// The longest that a running chain waits before its next block. Releases before 0.8 did not
+    /// store it.
+    #[serde(default)]
+    pub empty_block_interval_ms: Option<u64>,
 }
 
 impl ChainEndSummary {
@@ -178,6 +182,7 @@ impl HistoryVerifier {
             min_survivors_for_recovery: min_survivors(set),
             authority_generation: head.highest_authority_generation,
             chain_ownership: set.ownership().cloned(),
+            empty_block_interval_ms: Some(self.0.next_params().empty_block_interval_ms),
         }
     }
 }

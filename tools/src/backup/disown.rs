@@ -17,12 +17,11 @@ use clap::Args;
 use reqwest::Method;
 use serde_json::json;
 
-use super::{ChainArgs, ChainSearchPurpose, stored::MAX_BLOCK_WAIT};
+use super::{ChainArgs, ChainSearchPurpose, source::fetch_chain_spec};
 use crate::{approvals::read_approvals, operate::ask};
 
-/// How long to wait for the archiver. It polls the registry every few seconds, and then watches the
-/// timeline for a new block.
-const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(60).saturating_add(MAX_BLOCK_WAIT);
+/// How long to wait for the archiver, beyond the time for which it watches the timeline.
+const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Arguments of `axolotl backup disown`.
@@ -78,6 +77,8 @@ pub(super) async fn run(args: &DisownArgs, sources: &SettingSources) -> anyhow::
             .as_ref()
             .is_some_and(|data| data["timeline"] == args.timeline)
     };
+    let spec = fetch_chain_spec(&registry).await?;
+    let timeout = ARCHIVER_TIMEOUT.saturating_add(spec.genesis.max_empty_block_interval());
     let started = Instant::now();
     loop {
         let status = registry.status().await?;
@@ -94,7 +95,7 @@ pub(super) async fn run(args: &DisownArgs, sources: &SettingSources) -> anyhow::
              rehearsal, stop it and repeat this command. Otherwise stop this site"
         );
         ensure!(
-            started.elapsed() < ARCHIVER_TIMEOUT,
+            started.elapsed() < timeout,
             "the archiver has not marked timeline {timeline}; `axolotl status` shows why it fails. Repeat this command once it works"
         );
         tokio::time::sleep(POLL_INTERVAL).await;

@@ -438,7 +438,7 @@ impl Archiver {
         writer: &mut SegmentWriter,
         failures: &mut usize,
     ) -> anyhow::Result<()> {
-        let mut transfer = session.open_block_stream(node, from).await?;
+        let mut transfer = session.open_live_stream(node, from).await?;
         let mut stream = transfer.reader(100);
         let mut next_flush_at = Instant::now() + SEGMENT_INTERVAL / 4;
         let mut is_idle = true;
@@ -1049,7 +1049,7 @@ async fn keep_registry(
 
 /// Returns the position of a node's head.
 async fn head_of(session: &ArchiveSession, node: &NodeId) -> anyhow::Result<ChainEndSummary> {
-    let mut transfer = session.open_block_stream(node, Height(u64::MAX)).await?;
+    let mut transfer = session.open_live_stream(node, Height(u64::MAX)).await?;
     let mut stream = transfer.reader(100);
     let mut history = HistoryVerifier::new(session.spec.clone());
 

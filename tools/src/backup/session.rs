@@ -24,11 +24,12 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::{
-    TakeArgs, packing,
+    TakeArgs,
+    growth::growing_timelines,
+    packing,
     scrub::ScrubFindings,
     single::{CHAIN, GENESIS, REGISTRY},
     source::{self, OTHER_PASSWORD, ThrottledDownload},
-    stored::growing_timelines,
 };
 
 /// If a node sends no frame for this long, the archiver switches to another node.
@@ -121,37 +122,54 @@ impl ArchiveSession {
         Ok(())
     }
 
-    /// Opens a node's stream of blocks.
+    /// Opens a node's stream of new blocks. Neither side throttles it: a limit below the chain's own
+    /// pace would leave ever more acknowledged blocks without a backup.
+    pub(super) async fn open_live_stream(
+        &self,
+        node: &NodeId,
+        from: Height,
+    ) -> anyhow::Result<ThrottledDownload> {
+        let unlimited = TakeArgs {
+            cpu_percent: 100,
+            max_bytes_per_second: u64::MAX,
+            ..self.options.clone()
+        };
+        let query = format!("from={from}");
+        let mut transfer = self.stream(node, &query, &unlimited).await?;
+        transfer.stall_timeout = STREAM_STALL_TIMEOUT;
+        Ok(transfer)
+    }
+
+    /// Opens a node's stream of older blocks.
     pub(super) async fn open_block_stream(
         &self,
         node: &NodeId,
         from: Height,
     ) -> anyhow::Result<ThrottledDownload> {
-        let mut transfer = self.stream(node, &format!("from={from}")).await?;
-        transfer.stall_timeout = STREAM_STALL_TIMEOUT;
-        Ok(transfer)
+        self.stream(node, &format!("from={from}"), &self.options)
+            .await
     }
 
-    /// Opens a node's stream of blocks with their results.
+    /// Opens a node's stream of older blocks with their results.
     pub(super) async fn open_history_stream(
         &self,
         node: &NodeId,
         from: Height,
     ) -> anyhow::Result<ThrottledDownload> {
-        self.stream(node, &format!("from={from}&receipts=true"))
+        self.stream(node, &format!("from={from}&receipts=true"), &self.options)
             .await
     }
 
-    async fn stream(&self, node: &NodeId, query: &str) -> anyhow::Result<ThrottledDownload> {
-        let path = format!(
-            "/nodes/{node}/blocks?{query}&cpu_percent={}",
-            self.options.cpu_percent
-        );
-        Ok(ThrottledDownload::new(
-            self.registry.get(&path).await?,
-            "the blocks",
-            &self.options,
-        ))
+    async fn stream(
+        &self,
+        node: &NodeId,
+        query: &str,
+        limits: &TakeArgs,
+    ) -> anyhow::Result<ThrottledDownload> {
+        let cpu_percent = limits.cpu_percent;
+        let path = format!("/nodes/{node}/blocks?{query}&cpu_percent={cpu_percent}");
+        let response = self.registry.get(&path).await?;
+        Ok(ThrottledDownload::new(response, "the blocks", limits))
     }
 
     pub(super) fn watch(&self) -> MutexGuard<'_, ArchiveEndWatcher> {
@@ -198,8 +216,13 @@ impl ArchiveSession {
     /// writes it.
     async fn disown_unless_growing(&self, timeline: TimelineId) -> anyhow::Result<Option<Epoch>> {
         let number = timeline.first_epoch;
-        let ends = self.archive.merged_catalog()?.timeline_ends();
-        let growing = growing_timelines(&self.archive, &self.spec, &ends, Instant::now()).await?;
+        let mut lost = Vec::new();
+        let mut catalog = self.archive.catalog(&mut lost)?;
+        let mut watched = self.archive.branches(&mut catalog, &mut lost)?;
+        watched.retain(|branch| branch.id == timeline);
+
+        let growing =
+            growing_timelines(&self.archive, &self.spec, &watched, Instant::now()).await?;
         if growing.contains(&timeline) {
             output::note(&format!(
                 "warning: timeline {number} still grows, so it is not disowned"

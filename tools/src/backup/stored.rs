@@ -2,19 +2,17 @@
 //! backups.
 
 use std::{
-    collections::BTreeMap,
     fs::{self, File},
     io::IsTerminal,
     ops::RangeInclusive,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
 use anyhow::{Context, ensure};
 use axolotl_archive::{
     Archive, ArchiveCatalog, ArchiveError, ArchiveStore, ArchiveVerifier, ArchivedTimeline,
-    BucketCredentials, CredentialsError, TimelineId,
+    BucketCredentials, CredentialsError,
 };
 use axolotl_client::{
     output::{self, UsageError},
@@ -26,17 +24,12 @@ use axolotl_ledger::ChainSpec;
 use axolotl_service::{backup_url::BackupUrl, password::Password};
 use axolotl_settings::{Role, SettingFinding, SettingProblem, SettingSources, Values};
 use clap::Args;
-use tokio::time::{Instant, sleep_until};
 
 use super::{
-    follow::SEGMENT_INTERVAL,
     single::{CLEAR, MANIFEST, SingleBackupDir},
     target,
 };
 use crate::snapshot::genesis_of;
-
-/// The longest time to wait for an idle chain at another site to produce its next block.
-pub(super) const MAX_BLOCK_WAIT: Duration = Duration::from_secs(60);
 
 /// The secrets of a backup.
 #[derive(Args, Clone, Debug, Default)]
@@ -278,29 +271,6 @@ impl ListedArchive {
             .flat_map(|newest| self.catalog.restorable_ranges(&newest.timelines))
             .collect()
     }
-}
-
-/// Returns the timelines that some site still writes, because they have grown beyond the `ends`
-/// that were listed at `listed_at`. First waits long enough for a running archiver to store a
-/// block.
-pub(crate) async fn growing_timelines(
-    archive: &Archive,
-    spec: &ChainSpec,
-    ends: &BTreeMap<TimelineId, Height>,
-    listed_at: Instant,
-) -> Result<Vec<TimelineId>, ArchiveError> {
-    let block_interval = Duration::from_millis(spec.initial_params.empty_block_interval_ms);
-    let deadline = listed_at + block_interval.min(MAX_BLOCK_WAIT) + 2 * SEGMENT_INTERVAL;
-    if block_interval > MAX_BLOCK_WAIT && Instant::now() < deadline {
-        output::note(
-            "warning: this chain makes blocks too rarely for its archive to show whether the old site runs; check that yourself",
-        );
-    }
-    sleep_until(deadline).await;
-
-    let mut current_ends = archive.merged_catalog()?.timeline_ends();
-    current_ends.retain(|timeline, end| ends.get(timeline) < Some(&*end));
-    Ok(current_ends.into_keys().collect())
 }
 
 /// Explains that the packs (archive objects with old blocks) that held `blocks` are lost.

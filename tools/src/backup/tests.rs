@@ -49,6 +49,7 @@ struct Site {
     /// By path; any other gets an empty body. A problem document is sent with its status.
     replies: Arc<Mutex<BTreeMap<String, Reply>>>,
     asked: Arc<Mutex<Vec<String>>>,
+    last_request_head: Arc<Mutex<String>>,
     /// What the registry says of its own backup.
     has_key: Arc<AtomicBool>,
     snapshot: Vec<u8>,
@@ -74,6 +75,7 @@ impl Site {
             .unwrap(),
             replies: Arc::default(),
             asked: Arc::default(),
+            last_request_head: Arc::default(),
             has_key: Arc::new(AtomicBool::new(true)),
             snapshot: fs::read(place.path("exported")).unwrap(),
             place,
@@ -92,6 +94,7 @@ impl Site {
         site.reply("/nodes/node1/snapshot", whole(site.snapshot.clone()));
         let (replies, asked) = (Arc::clone(&site.replies), Arc::clone(&site.asked));
         let has_key = Arc::clone(&site.has_key);
+        let last_request_head = Arc::clone(&site.last_request_head);
         tokio::spawn(async move {
             loop {
                 let mut stream = BufReader::new(listener.accept().await.unwrap().0);
@@ -107,6 +110,7 @@ impl Site {
                 let path = head.split([' ', '?']).nth(1).unwrap().to_owned();
                 let (body, length) = replies.lock().get(&path).cloned().unwrap_or_default();
                 asked.lock().push(path);
+                *last_request_head.lock() = head;
                 let status =
                     serde_json::from_slice::<Problem>(&body).map_or(200, |problem| problem.status);
                 let head = format!(
@@ -430,6 +434,27 @@ async fn the_archiver_reports_a_block_as_restorable_only_after_the_registry_back
         assert_eq!(reported.is_ok(), is_saved);
         assert_eq!(site.asked.lock().len(), calls);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_stream_of_new_blocks_is_exempt_from_the_limits() {
+    const BYTES: usize = 1 << 20;
+    let site = Site::new().await;
+    let (mut session, _) = site.archive().await;
+    session.options.cpu_percent = 1;
+    session.options.max_bytes_per_second = 1;
+    site.reply("/nodes/node1/blocks", whole(vec![0; BYTES]));
+    let node = NodeId::numbered(1);
+
+    drop(session.open_block_stream(&node, Height(1)).await.unwrap());
+    assert!(site.last_request_head.lock().contains("cpu_percent=1 "));
+
+    let mut live = session.open_live_stream(&node, Height(1)).await.unwrap();
+    assert!(site.last_request_head.lock().contains("cpu_percent=100 "));
+    let read_all = async { while live.chunk().await.unwrap().is_some() {} };
+    let read = tokio::time::timeout(Duration::from_secs(60), read_all).await;
+    read.expect("at the limited rate this takes days");
+    assert_eq!(live.received_bytes, BYTES as u64);
 }
 
 fn pending(session: &ArchiveSession) -> Vec<ArchiveDamage> {

@@ -29,10 +29,9 @@ use tokio::time::Instant;
 use super::RestoreArgs;
 use crate::{
     backup::{
+        growth::growing_timelines,
         single::{CHAIN, CLEAR, GENESIS, REGISTRY},
-        stored::{
-            AccessArgs, ListedArchive, growing_timelines, newest_backup_in, plain_directory, url_of,
-        },
+        stored::{AccessArgs, ListedArchive, newest_backup_in, plain_directory, url_of},
         target::all_backups_in,
     },
     history::{
@@ -489,14 +488,10 @@ impl Backup {
         let BackupBlocks::Archive(listed) = &self.blocks else {
             return Ok(());
         };
-        let ends = listed
-            .timelines
-            .iter()
-            .map(|branch| (branch.id, branch.highest_listed_height));
         let growing = growing_timelines(
             &listed.archive,
             &self.spec,
-            &ends.collect(),
+            &listed.timelines,
             self.contents_listed_at,
         )
         .await

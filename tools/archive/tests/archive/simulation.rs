@@ -374,6 +374,7 @@ impl World {
             min_survivors_for_recovery: 0,
             authority_generation: 0,
             chain_ownership: None,
+            empty_block_interval_ms: None,
         };
         let oldest_block = Height(match (is_pruned, self.random.random_bool(0.5)) {
             (true, true) => site.head(),

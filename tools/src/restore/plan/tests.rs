@@ -85,6 +85,7 @@ fn position(height: u64, moves_seat: bool) -> ChainEndSummary {
         min_survivors_for_recovery: 2,
         authority_generation: 0,
         chain_ownership: None,
+        empty_block_interval_ms: None,
     }
 }
 

@@ -120,3 +120,34 @@ fn a_scheduled_parameter_change_still_applies_if_a_recovery_happens_before_its_h
         assert_goes_on(dir.path(), chain, FIRST, &[1, 2, 6]);
     }
 }
+
+#[test]
+fn the_end_of_a_chain_names_the_block_interval_in_force_above_it() {
+    const FIRST: u64 = 7;
+    const NEW_INTERVAL_MS: u64 = 50_000;
+    let (_dir, chain) = three_blocks();
+    let old_interval_ms = chain.next_params().empty_block_interval_ms;
+    let change = ParamsChange::Set(Box::new(ParamsRequest {
+        new_values: ParamsUpdate {
+            empty_block_interval_ms: Some(NEW_INTERVAL_MS),
+            ..ParamsUpdate::default()
+        },
+        activation_height: Some(Height(FIRST)),
+    }));
+    let record = crate::tests::next_record(&chain, 2, RecordKind::Params(change));
+    let request = encode_record(&record.sign(&chain.spec().chain, &authority()));
+    let carrier = built(&chain, block_txs(4), vec![request]);
+    let certificate = decided(&chain, &carrier, &[1, 2, 3]);
+    chain.append(carrier, certificate).unwrap();
+    chain.publish().unwrap();
+
+    for (head, interval_ms) in [
+        (FIRST - 2, old_interval_ms),
+        (FIRST - 1, NEW_INTERVAL_MS),
+        (FIRST + 1, NEW_INTERVAL_MS),
+    ] {
+        grow_by(&chain, head, &[1, 2, 3]);
+        let end = HeldBlocks::of(&chain).unwrap().chain_end;
+        assert_eq!(end.empty_block_interval_ms, Some(interval_ms), "at {head}");
+    }
+}

@@ -274,3 +274,30 @@ async fn the_archive_files_under_object_lock_suffice_to_verify_and_restore_all_h
     old.run("down").await?;
     sites.finish().await
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_site_that_has_lengthened_its_block_interval_still_counts_as_running()
+-> anyhow::Result<()> {
+    const INTERVAL_S: u64 = 30;
+    let sites = Sites::new().await?;
+    let Sites { old, new, .. } = &sites;
+    new.run(&format!("params set empty-block-interval={INTERVAL_S}s"))
+        .await?;
+    sites.start_old().await?;
+
+    // Blocks come more often for a while after the change. Begin right after a slow one.
+    let node = validator(new).await?;
+    let slow_block = wait::until("a slow block", COMMAND, async || {
+        let height = node.block_number().await?;
+        let head = node.block(height).await?.context("no head")?;
+        let parent = node.block(height - 1).await?.context("no parent")?;
+        ensure!(head.timestamp + 1 >= parent.timestamp + INTERVAL_S);
+        Ok(height)
+    })
+    .await?;
+    new.archived(slow_block).await?;
+
+    old.refuses(&sites.disown(), "still grows").await?;
+    ensure!(!sites.archive.join("disowned").exists());
+    sites.finish().await
+}

@@ -111,6 +111,7 @@ impl ChainCopy {
             min_survivors_for_recovery: 1,
             authority_generation: 0,
             chain_ownership: None,
+            empty_block_interval_ms: None,
         };
 
         let state = DiskState {
