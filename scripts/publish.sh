@@ -8,8 +8,8 @@ if (($# == 0)) || [[ $1 == -* ]]; then
     say "Usage: ./scripts/publish.sh DIRECTORY..."
     say ""
     say "Takes what \`release.sh --images\` wrote, one directory for each architecture. Pushes the images, and creates a"
-    say "GitHub release with the packages, the Helm chart and checksums. Leaves the checksums in ./SHA256SUMS, for"
-    say ".github/workflows/release.yml to sign."
+    say "draft of a GitHub release with the packages, the Helm chart and checksums. Leaves the digests of all files and"
+    say "images in ./subjects.txt. .github/workflows/release.yml signs those, and then makes the release public."
     [[ ${1:-} == -h || ${1:-} == --help ]] && exit 0
     exit 2
 fi
@@ -47,7 +47,7 @@ architecture() { # DIRECTORY
 }
 
 push_images() { # DIRECTORY...
-    local directory image target parts
+    local directory image target parts digest
     docker login "${namespace%%/*}" --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"
     for image in axolotl-node axolotl-registry axolotl-chain; do
         target=$namespace/$image:$version parts=()
@@ -59,11 +59,13 @@ push_images() { # DIRECTORY...
             docker push "${parts[-1]}"
         done
         docker buildx imagetools create --tag "$target" "${parts[@]}"
+        digest=$(docker buildx imagetools inspect "$target" --format '{{json .Manifest}}' | jq --exit-status --raw-output .digest)
+        say "${digest#sha256:}  $namespace/$image" >>subjects.txt
     done
 }
 
 collect_assets "$@"
-cp "$assets/SHA256SUMS" SHA256SUMS
+cp "$assets/SHA256SUMS" subjects.txt
 push_images "$@"
-gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --title "Axolotl $version" \
+gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --draft --title "Axolotl $version" \
     --notes "Images: \`$namespace/axolotl-chain:$version\`, \`$namespace/axolotl-node:$version\` and \`$namespace/axolotl-registry:$version\`. See CHANGELOG.md." "$assets"/*

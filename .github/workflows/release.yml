@@ -63,6 +63,9 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
       # Checksums beside the files prove nothing to a user if both are replaced.
-      - uses: actions/attest-build-provenance@v3
+      - uses: actions/attest@v4
         with:
-          subject-checksums: SHA256SUMS
+          subject-checksums: subjects.txt
+      - run: gh release edit "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft=false
+        env:
+          GH_TOKEN: ${{ github.token }}
