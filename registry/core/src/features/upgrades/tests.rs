@@ -133,7 +133,7 @@ fn a_parameter_change_needs_a_supporting_release_and_prevents_rollback() {
         code(network.change(UpgradeDecision::Abort)),
         "params_between"
     );
-    // A record must not expire before the one that it replaces.
+    // For a release without charters, a record must not expire before the one that it replaces.
     let soon = Some(network.status().height.0 + 500);
     assert_eq!(code(network.set_gas_limit(gas, soon)), "params_too_soon");
     assert_eq!(code(network.set_gas_limit(None, None)), signed);

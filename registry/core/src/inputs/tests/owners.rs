@@ -160,7 +160,13 @@ fn an_invalid_change_of_owners_is_refused_and_no_record_is_signed() {
 #[test]
 fn a_chain_gets_no_owners_while_its_validators_run_an_earlier_release() {
     let mut disk = empty_disk();
-    let mut life = formed(&mut disk, settings());
+    let mut life = Life::start(&mut disk, 1).unwrap();
+    life.reconcile(&mut Vec::new()).unwrap();
+    for node in 1..=NODES {
+        life.register_with(node, SupportedVersions::unannounced())
+            .unwrap();
+    }
+
     let answer = life.input(|core, at| {
         core.governance()
             .change_owners(at, OwnerChange::Init { owners: founders() })

@@ -418,6 +418,8 @@ impl Network {
                     Some("good" | "converts") => self.first_params_version + 1,
                     _ => self.first_params_version,
                 },
+                // Charters came after the first version of parameter records.
+                supports_owners_charter: self.first_params_version > 0,
                 ..SupportedVersions::of_this_program(1)
             },
         };
