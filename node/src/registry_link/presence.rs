@@ -95,6 +95,37 @@ impl Default for Backoff {
     }
 }
 
+/// Decides when a node stops requesting a label that another key has.
+#[derive(Debug, Default)]
+struct LabelDispute {
+    refused_since: Option<Instant>,
+    is_label_given_up: bool,
+}
+
+impl LabelDispute {
+    /// Returns whether `error` refuses the label that the node still requests.
+    fn concerns(&self, error: &RegistryCallError) -> bool {
+        error.is_label_taken() && !self.is_label_given_up
+    }
+
+    /// Notes that the label was refused.
+    ///
+    /// A restored or appointed registry may have given the label to another node for good. But if
+    /// this process was never admitted, the holder may be its predecessor on the same machine,
+    /// which soon counts as failed.
+    fn note_refusal(&mut self, was_admitted: bool) {
+        let since = self.refused_since.get_or_insert_with(Instant::now);
+        self.is_label_given_up = was_admitted || since.elapsed() >= LABEL_TAKEN_TIMEOUT;
+    }
+
+    /// Removes the label from a request, once it is given up.
+    fn amend(&self, request: &mut RegisterRequest) {
+        if self.is_label_given_up {
+            request.requested_node_id = None;
+        }
+    }
+}
+
 /// A registration after which the chain is known.
 #[derive(Clone, Debug)]
 pub struct RegisterOutcome {
@@ -119,7 +150,7 @@ pub async fn register_until_genesis(
 ) -> Result<Option<RegisterOutcome>, RegistryCallError> {
     let mut backoff = Backoff::of(client);
     let mut last_text = String::new();
-    let mut label_taken_since = None;
+    let mut dispute = LabelDispute::default();
     loop {
         let answer = tokio::select! {
             biased;
@@ -146,11 +177,9 @@ pub async fn register_until_genesis(
                 let text = format!("{}: {}", response.node_id, response.message);
                 (text, GENESIS_POLL_INTERVAL)
             }
-            Err(error)
-                if error.is_label_taken()
-                    && label_taken_since.get_or_insert_with(Instant::now).elapsed()
-                        < LABEL_TAKEN_TIMEOUT =>
-            {
+            Err(error) if dispute.concerns(&error) => {
+                dispute.note_refusal(false);
+                dispute.amend(&mut request);
                 (error.to_string(), backoff.next_delay())
             }
             Err(error) if !error.retryable() => return Err(error),
@@ -360,13 +389,10 @@ where
     async fn register(&mut self, backoff: &mut Backoff) -> Result<Duration, RegistryCallError> {
         let mut logged = LastLoggedFailure::default();
         let mut refused_since = None;
-        let mut label_taken_since = None;
-        let mut has_given_up_label = false;
+        let mut dispute = LabelDispute::default();
         loop {
             let mut request = (self.make_register_request)();
-            if has_given_up_label {
-                request.requested_node_id = None;
-            }
+            dispute.amend(&mut request);
             let answer = self.client.register(&request).await;
             if let (Err(error), Some(epoch)) = (&answer, request.next_block_epoch) {
                 self.ask_frontier(error, epoch).await;
@@ -406,13 +432,8 @@ where
                     tracing::warn!(%error, "the registry rejected this node: {error}");
                     sleep(backoff.next_delay()).await;
                 }
-                Err(error) if error.is_label_taken() && !has_given_up_label => {
-                    // A restored or appointed registry may have given this node's label to another
-                    // node for good. But if this process was never admitted, the holder may be its
-                    // predecessor on the same machine, which soon counts as failed.
-                    let since = *label_taken_since.get_or_insert_with(Instant::now);
-                    has_given_up_label =
-                        *self.is_admitted.borrow() || since.elapsed() >= LABEL_TAKEN_TIMEOUT;
+                Err(error) if dispute.concerns(&error) => {
+                    dispute.note_refusal(*self.is_admitted.borrow());
                     if logged.is_new(&error) {
                         tracing::warn!(%error, "another node has this node's label; if that lasts, the registry assigns a new one");
                     }

@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Context;
 use axolotl_common::{
-    CommitCertificate, Epoch, FrontierProofs, Hash, Height, PublicKey,
+    CommitCertificate, Epoch, FrontierProofs, Hash, Height, NodeId, PublicKey,
     registry_api::{ConsensusFailure, DiscoverResponse, Heartbeat, PeerEntry, StateHistoryReport},
 };
 
@@ -68,6 +68,11 @@ impl RegistryLink {
         let node = Arc::clone(&report.node);
         let heartbeat_trigger = Arc::clone(&node.heartbeat_trigger);
         let label = node.label.clone();
+
+        tasks.spawn(store_labels(
+            label.subscribe(),
+            Arc::clone(&report.data_dir),
+        ));
 
         // Send heartbeats, both periodically and after changes.
         tasks.spawn(watch_changes(
@@ -181,6 +186,28 @@ impl RegistryLink {
         }
         Ok(())
     }
+}
+
+/// Stores each new label that the registry assigns, so that the node and the commands that read its
+/// data directory use it after a restart too.
+pub(super) async fn store_labels(
+    mut labels: watch::Receiver<NodeId>,
+    data_dir: Arc<DataDir>,
+) -> anyhow::Result<()> {
+    let mut stored_label = data_dir.label().cloned();
+    while labels.changed().await.is_ok() {
+        let label = labels.borrow_and_update().clone();
+        if stored_label.as_ref() == Some(&label) {
+            continue;
+        }
+
+        // A failure does not stop the node, because the registry finds it by its key.
+        match block_in_place(|| data_dir.set_label_for_next_start(&label)) {
+            Ok(()) => stored_label = Some(label),
+            Err(error) => tracing::warn!(%error, %label, "cannot store this node's new label"),
+        }
+    }
+    Ok(())
 }
 
 /// A node that is at most this many blocks behind counts as caught up. Under load, every node is

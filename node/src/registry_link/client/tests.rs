@@ -9,6 +9,7 @@ use axolotl_common::{
     registry_api::{Directive, NodeState, Role, SignedDirective, StopReason},
     tokens::{TokenDerivationKey, TokenId},
 };
+use axolotl_storage::DataDir;
 use axum::{
     Json, Router,
     body::Bytes,
@@ -24,6 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::*;
 use crate::registry_link::{
     control::{DirectiveContext, LastDirective},
+    reports::store_labels,
     *,
 };
 
@@ -644,19 +646,28 @@ fn heartbeat_in_epoch_3(seq: u64) -> Heartbeat {
     serde_json::from_value(beat).unwrap()
 }
 
-/// Runs a node whose label the registry refuses, until the node has a new label.
-async fn wait_for_a_new_label(is_admitted: bool, deadline: Duration) {
+/// Returns the client of a registry that refuses every requested label, and otherwise assigns node8.
+async fn refusing_labels() -> RegistryClient {
     let register = async |Json(request): Json<RegisterRequest>| match request.requested_node_id {
         Some(_) => problem_of(StatusCode::CONFLICT, problem::LABEL_TAKEN),
         None => welcome_as("node8"),
     };
-    let routes = Router::new().route("/register", post(register));
+    refusing(503, Router::new().route("/register", post(register))).await
+}
+
+/// Runs a node whose label the registry refuses, until the node has stored a new label.
+async fn wait_for_a_new_label(is_admitted: bool, deadline: Duration) {
     let old_label = NodeId::numbered(7);
-    let (node_label, mut labels) = watch::channel(old_label.clone());
+    let (node_label, labels) = watch::channel(old_label.clone());
     let (updates, _heard) = mpsc::channel(16);
 
+    let dir = tempfile::tempdir().unwrap();
+    let mut data_dir = DataDir::open(dir.path()).unwrap();
+    data_dir.set_label(old_label.clone()).unwrap();
+    let storing = tokio::spawn(store_labels(labels.clone(), Arc::new(data_dir)));
+
     let presence = RegistryPresence {
-        client: refusing(503, routes).await,
+        client: refusing_labels().await,
         authority: None,
         make_register_request: move || RegisterRequest {
             requested_node_id: Some(old_label.clone()),
@@ -671,10 +682,14 @@ async fn wait_for_a_new_label(is_admitted: bool, deadline: Duration) {
     };
     let task = tokio::spawn(presence.run(CancellationToken::new()));
 
-    let changed = tokio::time::timeout(deadline, labels.changed()).await;
+    let changed = tokio::time::timeout(deadline, labels.clone().changed()).await;
     changed.unwrap().unwrap();
     assert_eq!(*labels.borrow(), NodeId::numbered(8));
+
     task.abort();
+    storing.await.unwrap().unwrap();
+    let stored = DataDir::label_in(dir.path()).unwrap();
+    assert_eq!(stored, Some(NodeId::numbered(8)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -692,6 +707,25 @@ mod system {
 
         wait_for_a_new_label(false, label_taken_timeout + DEADLINE).await;
         assert!(started_at.elapsed() >= label_taken_timeout);
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_node_that_awaits_the_genesis_gives_up_a_taken_label_too() {
+        let client = refusing_labels().await;
+        let request = RegisterRequest {
+            requested_node_id: Some(NodeId::numbered(7)),
+            ..request()
+        };
+        let shutdown = CancellationToken::new();
+        let stop_once_labelled = |progress: &str| {
+            if progress.starts_with("node8") {
+                shutdown.cancel();
+            }
+        };
+
+        let registering = register_until_genesis(&client, request, stop_once_labelled, &shutdown);
+        let outcome = tokio::time::timeout(Duration::from_secs(30) + DEADLINE, registering).await;
+        assert!(outcome.unwrap().unwrap().is_none());
     }
 }
 

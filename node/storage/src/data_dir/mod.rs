@@ -399,9 +399,19 @@ impl DataDir {
     /// When it cannot be written.
     pub fn set_label(&mut self, label: NodeId) -> Result<(), DataDirError> {
         if self.label.as_ref() != Some(&label) {
-            line::write(&self.path.join("label"), label.as_str())?;
+            self.set_label_for_next_start(&label)?;
             self.label = Some(label);
         }
+        Ok(())
+    }
+
+    /// Stores a label that a running node was given. [`Self::label`] returns it once the directory
+    /// is opened again.
+    ///
+    /// # Errors
+    /// When it cannot be written.
+    pub fn set_label_for_next_start(&self, label: &NodeId) -> Result<(), DataDirError> {
+        line::write(&self.path.join("label"), label.as_str())?;
         Ok(())
     }
 
