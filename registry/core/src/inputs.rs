@@ -44,6 +44,7 @@ use crate::{
             healing::{LoggedRecoveryProgress, RecoveryHandler},
             instances::InstanceHandler,
             inventory::RuntimeListingMemory,
+            labels,
             records::EpochRecordHandler,
             registrar::Registrar,
             streams::ControlStreamHandler,
@@ -296,6 +297,8 @@ impl RegistryCore {
         let answer = handle(self, &mut out);
         self.cluster.publish_feature_requests();
 
+        // Many inputs add a record, and the store of an earlier release may contradict one already.
+        labels::follow_records(&mut self.cluster.kernel, &mut out);
         self.review(&mut out);
 
         let (effects, next_event_number) = out.finish();

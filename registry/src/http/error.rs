@@ -393,6 +393,7 @@ impl From<CallRefusal> for ApiError {
             | CallRefusal::ParamsUnknown { .. }
             | CallRefusal::ParamsTooSoon { .. }
             | CallRefusal::ParamsRefused { .. }
+            | CallRefusal::InvalidRecord { .. }
             | CallRefusal::ProposalOpen { .. }
             | CallRefusal::Maintenance(_)
             | CallRefusal::PastUnknown

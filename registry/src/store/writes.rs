@@ -41,6 +41,11 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<StoreWriteB
                 batch.put(StoreTable::Managed, record.label.as_str(), record);
             }
         }
+        StoreWrite::RelabelNode { old_label, record } => {
+            batch.remove(StoreTable::Nodes, old_label.as_str());
+            batch.put(StoreTable::Nodes, record.label.as_str(), record);
+        }
+        StoreWrite::ExpireNode(label) => batch.remove(StoreTable::Nodes, label.as_str()),
         StoreWrite::ForgetNode {
             managed_node_label: managed,
             node,

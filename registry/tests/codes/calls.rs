@@ -133,6 +133,10 @@ pub(crate) fn refusals() -> Vec<Notice> {
         CallRefusal::ParamsRefused {
             fault: ParamsFault::Scheduled(Height(120_000)),
         },
+        CallRefusal::InvalidRecord {
+            fault: "expired",
+            cause: "the record expired at height 120".to_owned(),
+        },
         CallRefusal::ProposalOpen {
             epoch: Epoch(7),
             change: "remove owner acme; unseat node4".to_owned(),

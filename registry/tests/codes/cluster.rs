@@ -471,6 +471,10 @@ pub(crate) fn cluster_events() -> Vec<Notice> {
             why: RemovalReason::Surplus,
         },
         ClusterEvent::Removed { node: node(5) },
+        ClusterEvent::Relabelled {
+            node: node(6),
+            old_label: node(5),
+        },
         ClusterEvent::EpochSigned {
             epoch: Epoch(2),
             why: SeatChange::Added { node: node(5) },

@@ -711,30 +711,6 @@ fn a_validator_missing_from_the_store_registers_under_its_label_in_the_epoch_rec
 }
 
 #[test]
-fn a_newcomer_keeps_no_validator_from_registering_with_an_older_store() {
-    let mut state = state(4);
-    let labels = Vec::from_iter(state.kernel.nodes.all().keys().cloned());
-    for label in labels.iter().filter(|label| label.number() > Some(3)) {
-        state.kernel.nodes.forget(label);
-    }
-    let label = NodeId::numbered(4);
-    let join = |requested| try_register(&state, 9, requested, Some(AdmissionTokenRights::Connect));
-    let newcomer = join(None);
-    assert_eq!(newcomer.label, NodeId::numbered(5));
-    assert_eq!(join(Some(label.clone())).label, NodeId::numbered(5));
-
-    // Had the store not known the validators yet, it would have chosen the label of one.
-    let namesake = NodeRecord {
-        label: label.clone(),
-        node_number: 4,
-        ..newcomer
-    };
-    state.kernel.nodes.apply_record(namesake, Some(AT));
-    let validator = try_register(&state, 4, Some(label), None);
-    assert_eq!(validator.label, NodeId::numbered(5));
-}
-
-#[test]
 fn an_unapproved_nodes_report_does_not_keep_a_silent_validator_from_failing() {
     for (standing, expected) in [
         (SeatApproval::Undecided, NodeState::Failed),

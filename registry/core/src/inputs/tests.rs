@@ -5,6 +5,7 @@ mod departures;
 mod engine;
 mod frontier;
 pub(crate) mod hand_started;
+mod labels;
 mod late_calls;
 pub(crate) mod owners;
 mod restarts;
@@ -32,6 +33,7 @@ use crate::{
             CrashCause, Instance, InstanceExit, InstanceOrigin, ListedInstance,
             RuntimeCapabilities, RuntimeChange, RuntimeCommand,
         },
+        node::{DepartureKind, NodeRecord},
         plan::{PlanAction, SeatChange},
         refusal::CallRefusal,
         rights::SeatApproval,

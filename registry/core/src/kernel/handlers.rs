@@ -8,6 +8,7 @@ pub(crate) mod healing;
 pub(crate) mod heartbeats;
 pub(crate) mod instances;
 pub(crate) mod inventory;
+pub(crate) mod labels;
 pub(crate) mod misconduct;
 pub(crate) mod notices;
 pub(crate) mod proposals;

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | When has a silent node failed? | `nodes::liveness`, after the timeouts in [`crate::types::timings`] |
 //! | When does a validator lose its seat? | `observe::seats`, then [`planner`] |
+//! | Which label does a node have? | `handlers::{registration, labels}` |
 //! | What may be done right now? | [`planner::permits`], `observe::fences` |
 //! | How is a lost quorum recovered? | [`recovery`] |
 //! | Is a node or a site an outdated copy of the chain? | [`frontier`] |

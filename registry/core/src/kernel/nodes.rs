@@ -218,6 +218,27 @@ impl RegisteredNodes {
         }
     }
 
+    /// Moves a node to a label that no node has, and stores that.
+    pub(crate) fn relabel(&mut self, old_label: &NodeId, label: NodeId, out: &mut EffectCollector) {
+        let Some(mut node) = self.nodes.remove(old_label) else {
+            return;
+        };
+
+        node.record.node_number = label.number().unwrap_or(node.record.node_number);
+        node.record.label = label.clone();
+        if let Some((_, heartbeat)) = &mut node.volatile.last_heartbeat {
+            heartbeat.node_id = label.clone();
+        }
+
+        out.persist(StoreWrite::RelabelNode {
+            old_label: old_label.clone(),
+            record: Box::new(node.record.clone()),
+        });
+        self.labels_by_key
+            .insert(node.record.public_key, label.clone());
+        self.nodes.insert(label, node);
+    }
+
     /// Checks a signed request against replay and against the key's rate limit. The request's
     /// `counter` must be above the last one of the same key and incarnation.
     ///

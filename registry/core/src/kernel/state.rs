@@ -375,15 +375,26 @@ impl KernelState {
     /// Returns the number for a new node.
     ///
     /// A store that is older than the chain may know validators that it has never numbered. They
-    /// count too, because a newcomer with the label of one could not get a seat beside it.
+    /// count too, because their labels are theirs.
     pub(crate) fn next_node_number(&self) -> u64 {
         let highest = self
-            .validators_in_force()
-            .iter()
+            .current_and_later_members()
             .filter_map(|member| member.node_id.number())
             .filter(|number| *number < MAX_NODE_NUMBER)
             .fold(self.highest_node_number(), u64::max);
         highest + 1
+    }
+
+    /// Returns the members of the record in force, and then those of every later record, newest
+    /// first. A recovery may continue from any of these records, even from one that is not pending.
+    pub(crate) fn current_and_later_members(&self) -> impl Iterator<Item = &Member> {
+        let later_records = self.membership.chain().into_iter().flat_map(|chain| {
+            let in_force = chain.validators_in_force.epoch();
+            let newest_first = chain.epoch_records.iter().rev();
+            newest_first.take_while(move |(epoch, _)| **epoch > in_force)
+        });
+        let later_members = later_records.flat_map(|(_, signed)| &signed.record.members);
+        self.validators_in_force().iter().chain(later_members)
     }
 
     /// Returns the validators of the epoch in force; none before the genesis.

@@ -89,6 +89,13 @@ pub enum ClusterEvent {
         #[serde(rename = "welcome")]
         label_origin: NodeLabelAssignment,
     },
+    /// A node got another label, because its old one contradicted an epoch record.
+    Relabelled {
+        /// The new label.
+        node: NodeId,
+        /// The label that the node had.
+        old_label: NodeId,
+    },
     /// The genesis was formed.
     GenesisFormed {
         /// The chain.
@@ -470,6 +477,7 @@ impl ClusterEvent {
             | Self::Leaving { .. }
             | Self::KillRequested { .. }
             | Self::StartRequested { .. }
+            | Self::Relabelled { .. }
             | Self::Approved { .. }
             | Self::Revoked { .. }
             | Self::Endorsed { .. }
@@ -514,6 +522,7 @@ impl ClusterEvent {
             | Self::TakenOut { node }
             | Self::RemovalDecided { node, .. }
             | Self::Removed { node }
+            | Self::Relabelled { node, .. }
             | Self::Leaving { node, .. }
             | Self::KillRequested { node }
             | Self::StartRequested { node }
@@ -673,6 +682,10 @@ impl fmt::Display for ClusterEvent {
             Self::RemovalDecided { node, why } => {
                 write!(f, "removing {node}: {why}")
             }
+            Self::Relabelled { node, old_label } => write!(
+                f,
+                "{old_label} is now {node}, so that the labels agree with the epoch records"
+            ),
             Self::Removed { node } => write!(f, "{node} was removed"),
             Self::EpochSigned { epoch, why } => write!(f, "signed epoch {epoch}: {why}"),
             Self::EpochInForce {

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use axolotl_common::{
-    ChainId, Epoch, Fork, Hash, Height, NodeId, forks::ForkChangeFault, params::ParamsFault,
-    tokens::TokenId,
+    ChainId, Epoch, Fork, Hash, Height, NodeId, forks::ForkChangeFault,
+    membership::PlannedRecordFault, params::ParamsFault, tokens::TokenId,
 };
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
@@ -133,7 +133,7 @@ pub enum CallRefusal {
     },
     /// The label belongs to a live node with another key.
     #[error(
-        "{node} is in use by a live node with another key; choose another NODE_ID, or leave it unset"
+        "{node} is in use by a live node with another key; stop that node if this one is to replace it"
     )]
     LabelTaken {
         /// The label.
@@ -392,6 +392,14 @@ pub enum CallRefusal {
         /// Cause.
         fault: ParamsFault,
     },
+    /// Validators would discard the record for the requested change.
+    #[error("validators would discard the record for this change: {cause}")]
+    InvalidRecord {
+        /// The code of the fault, as in the validators' logs.
+        fault: &'static str,
+        /// The description of the fault.
+        cause: String,
+    },
     /// A call about the owners of the seats is refused.
     #[error("{why}")]
     Owners {
@@ -595,6 +603,18 @@ impl fmt::Display for NodeLabelAssignment {
             Self::NumberTaken { label, requested } => {
                 write!(f, "{requested} is not available, you are {label}")
             }
+        }
+    }
+}
+
+impl From<PlannedRecordFault> for CallRefusal {
+    fn from(fault: PlannedRecordFault) -> Self {
+        match fault {
+            PlannedRecordFault::Owners(fault) => OwnershipCallRefusal::from(fault).into(),
+            fault => Self::InvalidRecord {
+                fault: fault.code(),
+                cause: fault.to_string(),
+            },
         }
     }
 }

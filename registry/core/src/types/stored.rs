@@ -150,6 +150,15 @@ pub enum StoreWrite {
     Shutdown(bool),
     /// Adds or replaces the records of registered nodes.
     Nodes(Vec<NodeRecord>),
+    /// Replaces the record of a registered node by one with another label.
+    RelabelNode {
+        /// The label that the node had.
+        old_label: NodeId,
+        /// The node's new record.
+        record: Box<NodeRecord>,
+    },
+    /// Removes the record of a registered node that no instance runs.
+    ExpireNode(NodeId),
     /// Adds or replaces the records of managed nodes.
     ManagedNodes(Vec<StoredManagedNode>),
     /// Removes the record of a managed node, and that of the registered node which it ran.
@@ -384,6 +393,13 @@ impl StoreContents {
                     self.managed_nodes
                         .insert(record.label.clone(), record.clone());
                 }
+            }
+            StoreWrite::RelabelNode { old_label, record } => {
+                self.nodes.remove(old_label);
+                self.nodes.insert(record.label.clone(), (**record).clone());
+            }
+            StoreWrite::ExpireNode(label) => {
+                self.nodes.remove(label);
             }
             StoreWrite::ForgetNode {
                 managed_node_label: managed,

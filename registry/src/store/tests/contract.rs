@@ -133,6 +133,12 @@ fn writes() -> Vec<StoreWrite> {
             managed_node_label: NodeId::numbered(2),
             node: Some(NodeId::numbered(1)),
         },
+        StoreWrite::Nodes(vec![node(3), node(4)]),
+        StoreWrite::RelabelNode {
+            old_label: NodeId::numbered(3),
+            record: Box::new(node(5)),
+        },
+        StoreWrite::ExpireNode(NodeId::numbered(4)),
         StoreWrite::HighestNumber(10),
         audit(&[1, 2], &[]),
         audit(&[2, 3], &[1]),

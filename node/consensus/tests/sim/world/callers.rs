@@ -208,6 +208,14 @@ impl World {
         Ok(())
     }
 
+    /// Returns the label that a registry has for a node, which a real node learns by registering.
+    fn registered_label(&mut self, which: Reply, node: usize) -> NodeId {
+        let key = self.nodes[node].key.public();
+        self.process(which)
+            .and_then(|process| process.core.state().nodes.labels().get(&key).cloned())
+            .unwrap_or_else(|| NodeId::numbered(node as u64 + 1))
+    }
+
     /// Sends a heartbeat, when it is due or the state changed.
     fn report(&mut self, which: Reply, node: usize) -> Result<(), Violation> {
         let Some(beat) = self.heartbeat(node) else {
@@ -226,6 +234,7 @@ impl World {
         let wanted = std::mem::take(&mut link.wanted_ends);
         let counter = self.counter();
         let mut beat = Heartbeat {
+            node_id: self.registered_label(which, node),
             sequence_number: counter,
             last_commit_age_ms: self.nodes[node]
                 .running
@@ -483,7 +492,7 @@ impl World {
         let counter = self.counter();
         let key = self.nodes[node].key.public();
         let answer = ControlAnswer {
-            node_id: NodeId::numbered(node as u64 + 1),
+            node_id: self.registered_label(to, node),
             directive_number: 0,
             refusal,
             recovery_answer: Some(Box::new(answer)),

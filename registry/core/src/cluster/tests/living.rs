@@ -472,35 +472,6 @@ fn a_removed_nodes_data_is_kept_for_the_retention_period_and_while_it_is_needed(
 }
 
 #[test]
-fn a_node_with_the_same_label_as_a_running_validator_is_not_a_candidate() {
-    let mut state = state(4);
-    let fifth = NodeId::numbered(5);
-    let node = state.kernel.nodes.all_mut().get_mut(&fifth).unwrap();
-    node.record.seat_approval = SeatApproval::Approved;
-    let document = state
-        .kernel
-        .membership
-        .chain()
-        .unwrap()
-        .genesis_document
-        .clone();
-    for i in 1..=5 {
-        beat(&mut state, AT, i, 100);
-    }
-    for (name, candidates) in [(9, 1), (5, 0)] {
-        let mut record = document.first_epoch_record();
-        record.members[3].node_id = NodeId::numbered(name);
-        let signed = record.sign(&document.chain(), &key(99));
-        state
-            .kernel
-            .membership
-            .store_genesis(document.clone(), signed, &mut output());
-        let observed = snapshot::observe(&state.kernel, AT, None);
-        assert_eq!(observed.candidates.len(), candidates, "node{name}");
-    }
-}
-
-#[test]
 fn a_removed_node_that_comes_back_is_not_a_candidate_for_the_validator_set() {
     let mut state = state(4);
     for i in 1..=5 {

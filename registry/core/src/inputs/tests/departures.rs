@@ -7,7 +7,6 @@ use super::{
     hand_started::{Site, label},
     *,
 };
-use crate::types::node::DepartureKind;
 
 /// Four validators, and node5 as a spare.
 fn five(disk: &mut Disk) -> Site<'_> {

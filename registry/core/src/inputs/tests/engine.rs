@@ -65,6 +65,7 @@ fn a_record_that_raises_the_quorum_is_signed_only_after_the_disruption_budget_is
     let mut fifth = members[0].clone();
     fifth.public_key = key(5).public();
     fifth.node_id = NodeId::numbered(5);
+    fifth.volume_id = VolumeId([5; 16]);
     members.push(fifth);
     let apply = |life: &mut Life<'_>| {
         let budget = life.core.views().disruption_budget();

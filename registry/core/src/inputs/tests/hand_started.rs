@@ -77,6 +77,32 @@ impl<'a> Site<'a> {
         self.life.input(input).unwrap()
     }
 
+    /// Returns what the registry has written to its store.
+    pub(crate) fn stored(&self) -> &StoreContents {
+        &self.life.disk.stored
+    }
+
+    /// Returns the label that the registry has for a node's key.
+    pub(crate) fn label_of(&self, node: u8) -> NodeId {
+        let labels = self.life.core.state().nodes.labels();
+        labels
+            .get(&key(node).public())
+            .cloned()
+            .unwrap_or_else(|| label(node))
+    }
+
+    pub(crate) fn leave(&mut self, label: &NodeId, how: DepartureKind) {
+        self.input(|core, at| core.admin().leave(at, label, how))
+            .unwrap();
+    }
+
+    /// Makes one plan, and starts its actions.
+    pub(crate) fn reconcile(&mut self) {
+        for action in self.input(|core, at| core.reconciler().plan(at)).actions {
+            self.input(|core, at| core.reconciler().start_action(at, action));
+        }
+    }
+
     pub(crate) fn signed(&self, node: u8) -> VerifiedCaller {
         VerifiedCaller {
             key: key(node).public(),
@@ -92,13 +118,24 @@ impl<'a> Site<'a> {
         machine: u8,
         incarnation: u64,
     ) -> Result<RegisterResponse, CallError> {
+        let token = self.core().state().admission_tokens.join_token().cloned();
+        self.register_with(token, node, as_node, machine, incarnation)
+    }
+
+    pub(crate) fn register_with(
+        &mut self,
+        token: Option<TokenId>,
+        node: u8,
+        as_node: u8,
+        machine: u8,
+        incarnation: u64,
+    ) -> Result<RegisterResponse, CallError> {
         let request = json!({
             "node_id": label(as_node), "volume_id": VolumeId([node; 16]), "incarnation": incarnation,
             "process": ProcessId([self.life.at.monotonic_now.as_secs() as u8; 16]), "addresses": [format!("/dns4/m{machine}/tcp/{node}")],
             "http_url": "http://node:1", "rpc_url": "http://node:2", "versions": SupportedVersions::of_this_program(1),
         });
         let (request, signed) = (serde_json::from_value(request).unwrap(), self.signed(node));
-        let token = self.core().state().admission_tokens.join_token().cloned();
         let response =
             self.input(|core, at| core.nodes().register(at, signed, token.as_ref(), &request))?;
         self.running.insert(node, incarnation);
@@ -142,7 +179,7 @@ impl<'a> Site<'a> {
                 let signed = self.signed(node);
                 let height = self.life.at.wall_ms / 5_000;
                 let mut beat = json!({
-                    "node_id": label(node), "incarnation": incarnation, "seq": signed.request_counter, "height": height, "epoch": self.epoch,
+                    "node_id": self.label_of(node), "incarnation": incarnation, "seq": signed.request_counter, "height": height, "epoch": self.epoch,
                     "tx_pool_size": 0, "peers": 3, "voting": true,
                 });
                 for (name, value) in self

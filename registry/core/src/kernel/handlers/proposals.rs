@@ -9,7 +9,6 @@
 
 use axolotl_common::{
     Epoch, ForkChange, OldestRelease, ParamsChange, SignedRecord,
-    owners::check_succession,
     params::{ParamsFault, ParamsRequest},
     proposal::ProposedChange,
     registry_api::OwnerChange,
@@ -193,14 +192,8 @@ impl GovernanceProposalHandler<'_> {
                 head,
                 wall_ms,
                 self.settings,
-            )
+            )?
             .ok_or(CallRefusal::ValidatorsChange)?;
-        check_succession(
-            &chain.genesis_document.chain(),
-            &chain.validators_in_force,
-            &signed.record,
-        )
-        .map_err(OwnershipCallRefusal::from)?;
         Ok(self.store_as_pending(signed))
     }
 
@@ -323,9 +316,11 @@ impl GovernanceProposalHandler<'_> {
             });
         }
 
-        let signed = change
+        let kind = change
             .rule_change_kind()
-            .and_then(|kind| chain.sign_rules(kind, self.state.head(now), wall_ms, self.settings))
+            .ok_or(CallRefusal::ValidatorsChange)?;
+        let signed = chain
+            .sign_rules(kind, self.state.head(now), wall_ms, self.settings)?
             .ok_or(CallRefusal::ValidatorsChange)?;
         Ok(self.store_as_pending(signed))
     }

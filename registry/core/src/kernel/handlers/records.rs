@@ -4,7 +4,7 @@
 //! carry it any more. The *successor* of an epoch is the record that ended it.
 
 use axolotl_common::{
-    Approval, Epoch, Hash, Height, Member, PublicKey, SignedRecord, owners::check_succession,
+    Approval, Epoch, Hash, Height, Member, PublicKey, SignedRecord, membership::PlannedRecordFault,
     registry_api::Directive,
 };
 
@@ -225,19 +225,15 @@ impl EpochRecordHandler<'_> {
                 .next_ownership(&chain.validators_in_force, &members);
             chain.sign_next(members, ownership, head, wall_ms, self.settings)
         };
-        let Some(signed) = signed else {
-            return;
+        let signed = match signed {
+            Ok(Some(signed)) => signed,
+            Ok(None) => return,
+            // An owner may have revoked the new member since the plan was made, for example.
+            Err(fault) => {
+                tracing::warn!(%fault, code = fault.code(), "a planned change of the validators is dropped");
+                return;
+            }
         };
-
-        // Check the record again: an owner may have revoked the new member since the plan was made.
-        if let Err(fault) = check_succession(
-            &chain.genesis_document.chain(),
-            &chain.validators_in_force,
-            &signed.record,
-        ) {
-            tracing::warn!(%fault, "a planned change of the validators is dropped");
-            return;
-        }
 
         let epoch = signed.record.number;
         self.state
@@ -254,7 +250,7 @@ impl EpochRecordHandler<'_> {
         chain: &TrackedChain,
         voided: Epoch,
         head: Height,
-    ) -> Option<SignedRecord> {
+    ) -> Result<Option<SignedRecord>, PlannedRecordFault> {
         let state = &*self.state;
         let ClockReadings {
             monotonic_now: now,
@@ -265,14 +261,18 @@ impl EpochRecordHandler<'_> {
         // The operator may have withdrawn the proposal since the plan was made.
         let proposal = chain
             .proposal(voided)
-            .filter(TrackedGovernanceProposal::may_take_effect)?;
+            .filter(TrackedGovernanceProposal::may_take_effect);
 
         let roster = ProposedValidatorsBuilder {
             state,
             chain,
             observed: &observed,
         };
-        let (members, ownership) = roster.reissue(&proposal).ok()?;
+        let reissued = proposal.and_then(|proposal| roster.reissue(&proposal).ok());
+        let Some((members, ownership)) = reissued else {
+            return Ok(None);
+        };
+
         chain.sign_next(
             members,
             Some(Box::new(ownership)),

@@ -14,7 +14,7 @@ use axolotl_common::{
 };
 
 use super::{
-    heartbeats, misconduct,
+    heartbeats, labels, misconduct,
     records::EpochRecordHandler,
     registration::{self, AcceptedRegistration, RegistrationCaller},
 };
@@ -115,10 +115,10 @@ impl Registrar<'_> {
         let AcceptedRegistration {
             record,
             superseded_node: superseded,
-            label_assignment: label_origin,
+            label_assignment: mut label_origin,
             has_record_changed,
         } = registration;
-        let label = record.label.clone();
+        let mut label = record.label.clone();
         if has_record_changed {
             let mut records = vec![record.clone()];
             records.extend(superseded.clone());
@@ -128,6 +128,18 @@ impl Registrar<'_> {
             self.state.nodes.apply_record(superseded, None);
         }
         self.state.nodes.apply_record(record, Some(now));
+
+        // The label may be that of a validator which has yet to register.
+        labels::follow_records(self.state, self.out);
+        if let Some(final_label) = self.state.nodes.labels().get(&signed.key)
+            && *final_label != label
+        {
+            label_origin = NodeLabelAssignment::NumberTaken {
+                label: final_label.clone(),
+                requested: label,
+            };
+            label = final_label.clone();
+        }
 
         if !is_already_announced {
             self.out.event(&ClusterEvent::Registered {

@@ -11,16 +11,17 @@
 //! | known, other volume or lower incarnation | any | refused |
 //! | known, but another process with it is alive, or has an incarnation that is not lower | any | refused, with a signed proof |
 //! | unknown, without a token | any | refused, unless an owner has endorsed it or registration is open |
-//! | unknown to this store, but in an epoch record | any | its label in that record, or `node{max+1}` if another key has that |
+//! | unknown to this store, but in an epoch record | any | its label in that record, if that is free |
 //! | unknown | none requested | `node{max+1}` |
 //! | unknown | free | as requested |
-//! | unknown | of a validator that has yet to register | `node{max+1}` |
 //! | unknown | of another key that is alive | refused |
 //! | unknown | taken or reserved otherwise | `node{max+1}` |
 //!
 //! A node with the token of a managed instance gets the instance's label. If another key has that
 //! label and is not alive, the instance has a new volume: the node becomes `node{max+1}`, and the
 //! old key is superseded.
+//!
+//! Afterwards [`super::labels`] takes back any label that an epoch record gives to another key.
 
 use std::time::Duration;
 
@@ -404,11 +405,12 @@ fn admit_new_key(
 
     // If the store is older than the chain, an epoch record may name a key that never registered
     // here. Keep the label from that record, because the validators know the node by it.
-    let recorded_label = state
+    let label_in_chain = state
         .membership
         .chain()
-        .and_then(|chain| chain.label_of(&record.public_key, record.volume_id));
-    let label_in_chain = recorded_label.filter(|label| !nodes.contains_key(*label));
+        .filter(|chain| chain.has_named(&record.public_key))
+        .and_then(|chain| chain.label_of(&record.public_key, record.volume_id))
+        .filter(|label| !nodes.contains_key(*label));
     let next_number = state.next_node_number();
     let free_label = label_in_chain
         .cloned()
@@ -433,14 +435,6 @@ fn admit_new_key(
         }
     } else if let Some(label) = label_in_chain {
         (label.clone(), NodeLabelAssignment::Unchanged)
-    } else if let Some(taken) = recorded_label {
-        // This store gave the label away before it learnt of the record. Refusing the validator
-        // would keep it out of every takeover and recovery.
-        let origin = NodeLabelAssignment::NumberTaken {
-            label: free_label.clone(),
-            requested: taken.clone(),
-        };
-        (free_label, origin)
     } else {
         label_for_request(
             state,
@@ -516,7 +510,7 @@ fn label_for_request(
         let node = requested.clone();
         return Err(CallRefusal::LabelTaken { node });
     }
-    if !is_label_reserved(state, requested, &record.public_key) {
+    if !is_label_reserved(state, requested) {
         let label = requested.clone();
         return Ok((label.clone(), NodeLabelAssignment::AsRequested { label }));
     }
@@ -535,17 +529,12 @@ fn is_label_of_living_node(state: &KernelState, now: Now, label: &NodeId) -> boo
     node.is_some_and(|node| node.record.superseded_by.is_none()) && may_be_alive(state, now, label)
 }
 
-/// Returns whether the new key `requester` cannot have a label by requesting it: another key or an
-/// instance has the label, another key has its number, or that number is far above all others.
-fn is_label_reserved(state: &KernelState, label: &NodeId, requester: &PublicKey) -> bool {
+/// Returns whether a new key cannot have a label by requesting it: another key or an instance has
+/// the label, another key has its number, or that number is far above all others.
+fn is_label_reserved(state: &KernelState, label: &NodeId) -> bool {
     let is_on_record =
         state.nodes.all().contains_key(label) || state.managed_nodes.managed().contains_key(label);
-    // A validator need not have registered with this store yet.
-    let belongs_to_other_validator = state
-        .validators_in_force()
-        .iter()
-        .any(|member| member.node_id == *label && member.public_key != *requester);
-    if is_on_record || belongs_to_other_validator {
+    if is_on_record {
         return true;
     }
     let Some(number) = label.number() else {

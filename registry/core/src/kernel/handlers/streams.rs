@@ -46,7 +46,7 @@ pub struct ControlStream {
 }
 
 impl ControlStream {
-    /// Returns the label of the node that has the stream.
+    /// Returns the label under which the node opened the stream.
     pub fn label(&self) -> &NodeId {
         &self.label
     }
@@ -227,11 +227,12 @@ impl ControlStreamHandler<'_> {
         stream: &ControlStream,
         mut sent: SentDirectives,
     ) -> Option<(Vec<SignedDirective>, SentDirectives)> {
-        let node = self.state.nodes.all().get(&stream.label)?;
+        let node = self.state.nodes.by_key(&stream.key)?;
         if node.volatile.control_stream_number != stream.stream_number {
             return None;
         }
         let recipient = node.record.public_key;
+        let label = node.record.label.clone();
         let node_epoch = node
             .last_heartbeat()
             .map(|heartbeat| heartbeat.epoch)
@@ -267,7 +268,7 @@ impl ControlStreamHandler<'_> {
             _ => Vec::new(),
         };
 
-        directives.extend(self.state.nodes.take_queued_directives(&stream.label));
+        directives.extend(self.state.nodes.take_queued_directives(&label));
 
         let chain_id = chain.map_or(0, |chain| chain.genesis_document.chain().id.0);
         let form = signatures::directive_form(self.state, self.settings, &recipient);
@@ -302,11 +303,12 @@ impl ControlStreamHandler<'_> {
 
     /// Records that a stream has closed. That suggests, but never proves, that the node has exited.
     pub(crate) fn close(&mut self, stream: &ControlStream) {
-        if let Some(node) = self.state.nodes.all().get(&stream.label)
+        if let Some(node) = self.state.nodes.by_key(&stream.key)
             && node.volatile.control_stream_number == stream.stream_number
         {
-            self.state.nodes.set_stream(&stream.label, 0);
-            tracing::debug!(node = %stream.label, "control stream closed");
+            let label = node.record.label.clone();
+            self.state.nodes.set_stream(&label, 0);
+            tracing::debug!(node = %label, "control stream closed");
         }
     }
 

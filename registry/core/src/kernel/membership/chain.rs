@@ -15,8 +15,10 @@ use axolotl_common::{
     ValidatorSet, VolumeId,
     genesis::GenesisDocument,
     ids::MAX_HEIGHT,
-    membership::{MAX_EPOCH_STEP, RecordKind, changes_owners},
-    owners::{MOTION_LIFETIME, Ownership, complete_charter, deciding_owners},
+    membership::{
+        MAX_EPOCH_STEP, PlannedRecordFault, RecordKind, changes_owners, check_unsigned_record,
+    },
+    owners::{MOTION_LIFETIME, Ownership, check_succession, complete_charter, deciding_owners},
     proposal::ProposedChange,
     recovery::ValidatorSets,
     short_form::SignatureForm,
@@ -770,6 +772,9 @@ impl TrackedChain {
     /// Signs a planned record with these members and owners, under a number that was never used.
     /// Returns `None` if a recovery's record is pending, or if the pending record already makes the
     /// same change.
+    ///
+    /// # Errors
+    /// When validators would discard the record.
     pub fn sign_next(
         &self,
         members: Vec<Member>,
@@ -777,7 +782,7 @@ impl TrackedChain {
         head: Height,
         wall_ms: u64,
         settings: &CoreSettings,
-    ) -> Option<SignedRecord> {
+    ) -> Result<Option<SignedRecord>, PlannedRecordFault> {
         let record = self.next_record(
             RecordKind::Planned,
             members,
@@ -799,38 +804,51 @@ impl TrackedChain {
             let has_same_seats =
                 pending.members == record.members && pending.ownership == record.ownership;
             if pending.kind.takes_effect_between_blocks() || (has_same_seats && !awaits_approval) {
-                return None;
+                return Ok(None);
             }
         }
 
-        Some(self.sign(record, settings))
+        self.sign(record, settings).map(Some)
     }
 
-    /// Signs a new record, and gives it the approvals that its motion already has.
-    fn sign(&self, record: EpochRecord, settings: &CoreSettings) -> SignedRecord {
+    /// Checks a new record as validators will, signs it, and gives it the approvals that its motion
+    /// already has. A record that they discard would stay pending, and hold up other changes.
+    fn sign(
+        &self,
+        record: EpochRecord,
+        settings: &CoreSettings,
+    ) -> Result<SignedRecord, PlannedRecordFault> {
+        let validators = &self.validators_in_force;
+        let next_height = Height(record.starts_after_height.0.saturating_add(1));
+        check_succession(&self.genesis_document.chain(), validators, &record)?;
+        check_unsigned_record(validators, next_height, &record)?;
+
         let mut signed = settings.sign(&self.bytes_to_sign(&record), record);
         signed.approvals = motions::inherited_approvals(self, &signed);
-        signed
+        Ok(signed)
     }
 
     /// Signs a record that changes the forks or parameters of the chain, and no validator.
     ///
     /// Returns `None` if the pending record must not be replaced. A withdrawal may replace any
     /// signed planned record, and other changes may replace only a signed parameter record.
+    ///
+    /// # Errors
+    /// When validators would discard the record.
     pub fn sign_rules(
         &self,
         kind: RecordKind,
         head: Height,
         wall_ms: u64,
         settings: &CoreSettings,
-    ) -> Option<SignedRecord> {
+    ) -> Result<Option<SignedRecord>, PlannedRecordFault> {
         if let Some(pending) = &self.pending_epoch_record {
             let may_replace_pending = match kind {
                 RecordKind::Params(ParamsChange::Withdraw) => pending.record.kind.is_planned(),
                 _ => pending.record.kind.params().is_some(),
             };
             if pending.authority_signature.is_missing() || !may_replace_pending {
-                return None;
+                return Ok(None);
             }
         }
 
@@ -840,7 +858,7 @@ impl TrackedChain {
             .ownership()
             .map(|ownership| Box::new(ownership.for_next_epoch()));
         let record = self.next_record(kind, members, ownership, head, wall_ms, settings);
-        Some(self.sign(record, settings))
+        self.sign(record, settings).map(Some)
     }
 
     /// Returns the additional lifetime of a record that owners must approve.

@@ -2,7 +2,7 @@
 //! whether each is ready for it.
 
 use axolotl_common::{
-    Member, NodeId,
+    NodeId,
     registry_api::{NodeState, Role},
 };
 
@@ -39,7 +39,6 @@ pub(crate) fn candidates(
         let managed = state.managed_nodes.managed_of(record);
         let is_candidate = !chain.validators_in_force.contains(&record.public_key)
             && is_eligible(state, node)
-            && !is_label_taken(state, verdicts, label, chain.validators_in_force.members())
             && is_running_or_expected(node, managed, health);
         if !is_candidate {
             continue;
@@ -101,7 +100,13 @@ fn is_eligible(state: &KernelState, node: &Node) -> bool {
             .was_swapped_out_and_not_restarted(record);
     let is_faulty = reports_unfit(node) || node.has_lost_data() || is_to_be_removed;
 
-    is_allowed && !is_departing && !is_faulty
+    // Validators discard a record that names a volume twice. A registration can refuse only the
+    // volumes of nodes that have registered.
+    let has_volume_of_validator = state.validators_in_force().iter().any(|validator| {
+        validator.volume_id == record.volume_id && validator.public_key != record.public_key
+    });
+
+    is_allowed && !is_departing && !is_faulty && !has_volume_of_validator
 }
 
 /// Returns the role of a node. Before the genesis, all nodes but observers count as validators.
@@ -135,24 +140,6 @@ fn could_take_seat(state: &KernelState, node: &Node, now: Now) -> bool {
     is_eligible(state, node)
         && state.is_compatible_with_validators(&node.record)
         && hand_started::find_obstacle(state, node, now).is_none()
-}
-
-/// Returns whether a running validator has `label` as its name on the chain.
-///
-/// A store from an older backup may know that validator under another label, and have given its
-/// name to a new node. The nodes would refuse a record that names both.
-fn is_label_taken(
-    state: &KernelState,
-    verdicts: &LivenessVerdicts,
-    label: &NodeId,
-    validators: &[Member],
-) -> bool {
-    validators
-        .iter()
-        .filter(|member| member.node_id == *label)
-        .filter_map(|member| state.nodes.by_key(&member.public_key))
-        .filter_map(|validator| verdicts.get(&validator.record.label))
-        .any(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped))
 }
 
 /// Returns whether a registered node runs, or the registry is going to start it.

@@ -111,10 +111,9 @@ fn has_failed_to_register(
     now: Now,
 ) -> bool {
     // A managed node with the member's label will be started, and will then register. That does not
-    // hold if another key is registered under the label, as can happen in a store from an older
-    // backup.
+    // hold if its instance runs another key, as can happen in a store from an older backup.
     let is_expected_to_register = state.managed_nodes.managed().contains_key(&member.node_id)
-        && !state.nodes.all().contains_key(&member.node_id);
+        && state.nodes.node_run_by(&member.node_id).is_none();
     if is_expected_to_register {
         return false;
     }

@@ -9,11 +9,12 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use axolotl_common::{
     Epoch, EpochRecord, Frontier, FrontierGap, Hash, Height, Member, PublicKey, ValidatorSet,
-    membership::{MAX_DRAFT_BYTES, RecordKind},
+    membership::{MAX_DRAFT_BYTES, RecordKind, check_members},
     owners::{Ownership, placeholder},
     recovery::{
-        EpochHandover, RecoveryAssessment, RecoveryObstacle, SealStatement, SignedSealStatement,
-        assess_statements, assess_statements_forced, check_draft, min_survivors, safety_margin,
+        EpochHandover, RecoveryAssessment, RecoveryDraftError, RecoveryObstacle, SealStatement,
+        SignedSealStatement, assess_statements, assess_statements_forced, check_draft,
+        min_survivors, safety_margin,
     },
 };
 
@@ -459,6 +460,9 @@ pub(super) fn build_record(
     if bytes > MAX_DRAFT_BYTES {
         return Err(RecoveryBlocker::RecordSize { bytes });
     }
+    check_members(&draft).map_err(|_| {
+        RecoveryDraftError::Contradiction("two new validators share a label, key or volume")
+    })?;
     check_draft(&epochs.chain, &draft, epochs.validator_sets)?;
     Ok(draft)
 }
