@@ -22,6 +22,7 @@
 //!    would block the replacement of a failed validator.
 //! 7. An existing candidate, caught up or not, is used before another is spawned, so that one
 //!    failure causes one replacement. Of several, the one in the best zone is used ([`placement`]).
+//!    A candidate with a lasting obstacle, such as a crash loop, is not waited for.
 //! 8. When the set shrinks, the leader is removed last. Validators in the fullest zone go first,
 //!    and among those the newest.
 //! 9. While a lost quorum is being recovered, replacements are prepared as usual, but the recovery
@@ -497,7 +498,7 @@ fn spawn_missing_candidates(
     let existing_candidates = if mutant!(ReplacementRepeated) {
         0
     } else {
-        observed.candidates.len()
+        vacancies::supply(observed, newcomers_needed)
     };
     if newcomers_needed <= existing_candidates {
         return;
@@ -608,7 +609,8 @@ fn replace_or_remove_validator(
     let have = observed.seats.len();
 
     // Without any prospect of a replacement, a validator that the operator removes could never
-    // leave. In that case the set may shrink below the desired size, down to `MIN_NODES`.
+    // leave. In that case the set may shrink below the desired size, down to `MIN_NODES`. An
+    // obstructed candidate is such a prospect: waiting for it costs no fault tolerance.
     let has_no_replacement = !observed.runtime_starts_nodes && observed.candidates.is_empty();
     let may_leave_unreplaced =
         has_no_replacement && !has_failed(leaver) && have > observed.rules.min_validators;
@@ -967,11 +969,18 @@ pub fn surplus_candidates(desired: &DesiredCluster, observed: &ObservedCluster) 
             .as_ref()
             .is_some_and(|node_owners| node_owners.owner_of(candidate).is_some())
     };
+
+    // Failed additions stay until enough nodes are ready. Removing one would allow another attempt,
+    // and a release that always crashes would have nodes added and removed without end.
+    let wanted = newcomers_needed + observed.rules.spare_node_count;
+    let ready = observed.candidates.iter().filter_map(ready_member).count();
+    let limits_attempts = |candidate: &Candidate| ready < wanted && candidate.is_failed_addition();
+
     observed
         .candidates
         .iter()
-        .skip(newcomers_needed + observed.rules.spare_node_count)
-        .filter(|candidate| !is_endorsed(candidate))
+        .skip(wanted)
+        .filter(|candidate| !is_endorsed(candidate) && !limits_attempts(candidate))
         .map(|candidate| candidate.label.clone())
         .collect()
 }

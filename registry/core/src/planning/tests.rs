@@ -38,6 +38,8 @@ pub(crate) enum Event {
     Stop(usize),
     Silence(usize),
     Back(usize),
+    /// The node cannot take a seat, once it has none.
+    Obstruct(usize, NodeStateReason),
     Scale(usize),
     Break,
     Mend,
@@ -46,12 +48,22 @@ pub(crate) enum Event {
     Wait(u8),
 }
 
+const OBSTACLES: [NodeStateReason; 5] = [
+    NodeStateReason::CrashLoop,
+    NodeStateReason::OtherProtocol,
+    NodeStateReason::DiskFull,
+    NodeStateReason::CutOff,
+    NodeStateReason::VotesMissing,
+];
+
 fn events(max: usize) -> impl Strategy<Value = Vec<Event>> {
     let event = prop_oneof![
         4 => (0..12usize).prop_map(Event::Crash),
         3 => (0..12usize).prop_map(Event::Stop),
         2 => (0..12usize).prop_map(Event::Silence),
         3 => (0..12usize).prop_map(Event::Back),
+        3 => (0..12usize, prop::sample::select(OBSTACLES.to_vec()))
+            .prop_map(|(place, obstacle)| Event::Obstruct(place, obstacle)),
         2 => (1..=max).prop_map(Event::Scale),
         1 => Just(Event::Break),
         2 => Just(Event::Mend),
@@ -67,9 +79,11 @@ pub(crate) fn happen(world: &mut World, event: &Event) -> Result<(), TestCaseErr
     let numbers: Vec<u64> = world.nodes.keys().copied().collect();
     let pick = |place: &usize| numbers.get(place % numbers.len().max(1)).copied();
     let node = match event {
-        Event::Crash(place) | Event::Stop(place) | Event::Silence(place) | Event::Back(place) => {
-            pick(place).and_then(|number| world.nodes.get_mut(&number))
-        }
+        Event::Crash(place)
+        | Event::Stop(place)
+        | Event::Silence(place)
+        | Event::Back(place)
+        | Event::Obstruct(place, _) => pick(place).and_then(|number| world.nodes.get_mut(&number)),
         _ => None,
     };
     match (event, node) {
@@ -90,6 +104,7 @@ pub(crate) fn happen(world: &mut World, event: &Event) -> Result<(), TestCaseErr
         (Event::Back(_), Some(node)) if !matches!(node.life, Life::Running { .. }) => {
             node.life = Life::Running { since: now };
         }
+        (Event::Obstruct(_, obstacle), Some(node)) => node.obstacle = Some(obstacle.clone()),
         (Event::Scale(target), _) => world.target = *target,
         (Event::Break, _) => world.broken = true,
         (Event::Mend, _) => world.broken = false,
@@ -136,6 +151,7 @@ proptest! {
         (world.broken, world.deaf) = (false, false);
         for node in world.nodes.values_mut() {
             node.crashes = 0;
+            node.obstacle = None;
         }
         operate(&mut world);
         // Members that are gone for good are replaced while a quorum lives; beyond that it takes recovery.
@@ -216,6 +232,47 @@ fn an_existing_standby_is_used_instead_of_spawning_a_new_node() {
 }
 
 /// The validator may crash again, and then another node would be added in place of the one that was removed.
+#[test]
+fn a_new_node_takes_the_seat_beside_a_candidate_with_a_lasting_obstacle() {
+    for obstacle in OBSTACLES {
+        let mut world = World::new(5, 10, true);
+        world.set.pop();
+        world.target = 4;
+        happen(&mut world, &Event::Obstruct(4, obstacle.clone())).unwrap();
+
+        happen(&mut world, &Event::Stop(0)).unwrap();
+        happen(&mut world, &Event::Wait(20)).unwrap();
+        assert_eq!(world.set, [6, 2, 3, 4], "{obstacle}");
+        assert_eq!(world.spawned, 1, "{obstacle}");
+    }
+}
+
+#[test]
+fn a_spare_with_a_lasting_obstacle_is_replaced() {
+    let mut world = World::new(4, 10, false);
+    world.rules.spare_node_count = 1;
+    happen(&mut world, &Event::Wait(20)).unwrap();
+
+    happen(&mut world, &Event::Obstruct(4, NodeStateReason::CrashLoop)).unwrap();
+    happen(&mut world, &Event::Wait(100)).unwrap();
+    assert_eq!(Vec::from_iter(world.nodes.into_keys()), [1, 2, 3, 4, 6]);
+}
+
+#[test]
+fn an_obstacle_that_every_new_node_has_causes_only_one_more_attempt() {
+    for (spares, stopped) in [(0, Some(0)), (1, None)] {
+        let mut world = World::new(4, 10, false);
+        world.rules.spare_node_count = spares;
+        world.obstacle_of_new_nodes = Some(NodeStateReason::OtherProtocol);
+        if let Some(place) = stopped {
+            happen(&mut world, &Event::Stop(place)).unwrap();
+        }
+
+        happen(&mut world, &Event::Wait(250)).unwrap();
+        assert_eq!(world.spawned, 2, "{:?}", world.nodes);
+    }
+}
+
 #[test]
 fn a_surplus_node_is_kept_while_a_crashed_validator_is_being_restarted() {
     let mut world = World::new(5, 10, false);

@@ -33,17 +33,8 @@ fn successors<'a>(
     zone: &Zone,
 ) -> Vec<(&'a Seat, Option<&'a Candidate>)> {
     let is_usable = |spare: &&Candidate| {
-        let is_stuck = matches!(
-            spare.readiness_stage,
-            CandidateStage::NotReady(
-                NodeStateReason::CrashLoop
-                    | NodeStateReason::OtherProtocol
-                    | NodeStateReason::HeartbeatOverdue
-                    | NodeStateReason::DiskFull
-                    | NodeStateReason::CutOff
-                    | NodeStateReason::VotesMissing
-            )
-        );
+        let is_stuck = spare.is_obstructed()
+            || spare.readiness_stage == CandidateStage::NotReady(NodeStateReason::HeartbeatOverdue);
         !is_stuck && spare.zone.as_ref() != Some(zone)
     };
     let mut spares: Vec<&Candidate> = observed.candidates.iter().filter(is_usable).collect();

@@ -103,7 +103,8 @@ pub(crate) fn count(state: &KernelState, verdicts: &LivenessVerdicts, now: Now) 
         .iter()
         .filter(|candidate| candidate.readiness_stage == CandidateStage::Ready)
         .count();
-    (ready, all.len() - ready)
+    let unobstructed = all.iter().filter(|candidate| !candidate.is_obstructed());
+    (ready, unobstructed.count() - ready)
 }
 
 #[cfg(test)]

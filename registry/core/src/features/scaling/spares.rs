@@ -116,10 +116,8 @@ fn replenish(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
 
     // If the seats need more candidates than there are, this plan adds those candidates, and the
     // next plan adds the spares.
-    let Some(have) = observed
-        .candidates
-        .len()
-        .checked_sub(candidates_needed_for_seats(desired, observed))
+    let needed_for_seats = candidates_needed_for_seats(desired, observed);
+    let Some(have) = vacancies::supply(observed, needed_for_seats).checked_sub(needed_for_seats)
     else {
         return;
     };

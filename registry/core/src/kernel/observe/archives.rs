@@ -74,7 +74,11 @@ pub(crate) fn reserve_seat_for_archive_node(state: &KernelState, observed: &mut 
     let can_add_node = observed.runtime_starts_nodes
         && observed.living_non_observer_count <= observed.rules.max_live_nodes();
     let is_archive_candidate = |candidate: &Candidate| is_archive_node(state, &candidate.label);
-    if can_add_node || observed.candidates.iter().any(is_archive_candidate) {
+    let has_archive_candidate = observed
+        .candidates
+        .iter()
+        .any(|candidate| is_archive_candidate(candidate) && !candidate.is_obstructed());
+    if can_add_node || has_archive_candidate {
         observed.candidates.retain(is_archive_candidate);
     }
 }

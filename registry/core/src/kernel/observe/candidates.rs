@@ -56,6 +56,7 @@ pub(crate) fn candidates(
             instance_label_and_origin: managed
                 .map(|managed| (managed.record.label.clone(), managed.record.created_by)),
             not_needed_since: None,
+            was_validator: chain.has_named(&record.public_key),
         });
     }
 
@@ -78,6 +79,7 @@ pub(crate) fn candidates(
             readiness_stage: CandidateStage::NotReady(why),
             instance_label_and_origin: Some((label.clone(), managed.record.created_by)),
             not_needed_since: None,
+            was_validator: false,
         });
     }
 

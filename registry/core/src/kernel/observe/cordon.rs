@@ -153,6 +153,10 @@ fn withhold_candidates(
     // it otherwise keeps the earlier order of preference.
     observed.candidates.sort_by_key(|candidate| {
         let is_not_ready = candidate.readiness_stage != CandidateStage::Ready;
-        (is_not_ready, is_in_zone(candidate))
+        (
+            is_not_ready,
+            candidate.is_obstructed(),
+            is_in_zone(candidate),
+        )
     });
 }

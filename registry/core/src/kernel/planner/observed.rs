@@ -134,6 +134,35 @@ pub struct Candidate {
     pub instance_label_and_origin: Option<(NodeId, InstanceOrigin)>,
     /// Since when the node is known not to be needed.
     pub not_needed_since: Option<Now>,
+    /// Whether an epoch record has ever named the node.
+    pub was_validator: bool,
+}
+
+impl Candidate {
+    /// Returns whether the node has an obstacle that catching up does not end, and that may last
+    /// longer than a new node needs to join.
+    pub fn is_obstructed(&self) -> bool {
+        matches!(
+            self.readiness_stage,
+            CandidateStage::NotReady(
+                NodeStateReason::CrashLoop
+                    | NodeStateReason::OtherProtocol
+                    | NodeStateReason::DiskFull
+                    | NodeStateReason::CutOff
+                    | NodeStateReason::VotesMissing
+            )
+        )
+    }
+
+    /// Returns whether the registry added this node, and it became obstructed before it had a seat.
+    /// The next node that the registry adds may have the same fault.
+    pub fn is_failed_addition(&self) -> bool {
+        let is_created_by_registry = matches!(
+            self.instance_label_and_origin,
+            Some((_, InstanceOrigin::Registry))
+        );
+        self.is_obstructed() && is_created_by_registry && !self.was_validator
+    }
 }
 
 /// The process, container or pod of a managed node.

@@ -111,8 +111,9 @@ impl<'a> ZoneOccupancy<'a> {
     }
 }
 
-/// Sorts candidates into the order in which they are used: first those that have caught up, then
-/// those in the best zone, then those that the registry cannot remove, and finally by number.
+/// Sorts candidates into the order in which they are used: first those that have caught up, and
+/// last the obstructed ones. Among equals, those in the best zone come first, then those that the
+/// registry cannot remove, and finally the lowest numbers.
 ///
 /// Each candidate counts as seated when the ones behind it are ranked, so that every prefix of the
 /// list is spread over the zones.
@@ -141,7 +142,13 @@ pub fn sort_candidates(
                 .instance_label_and_origin
                 .as_ref()
                 .is_some_and(is_created_by_registry);
-            (is_not_ready, zone_rank, is_removable, candidate.node_number)
+            (
+                is_not_ready,
+                candidate.is_obstructed(),
+                zone_rank,
+                is_removable,
+                candidate.node_number,
+            )
         });
 
         let chosen_zone = candidates[index]

@@ -1,8 +1,13 @@
-//! Counts the seats that have to be filled with candidates.
+//! Counts the seats that have to be filled with candidates, and the candidates that can fill them.
 
 use axolotl_common::PublicKey;
 
-use super::{cordon, desired::DesiredCluster, is_outgoing, observed::ObservedCluster};
+use super::{
+    cordon,
+    desired::DesiredCluster,
+    is_outgoing,
+    observed::{Candidate, ObservedCluster},
+};
 
 /// Returns how many candidates are needed to reach the desired number of validators if
 /// `outgoing_count` validators lose their seat, and to move seats out of a cordoned zone.
@@ -44,4 +49,20 @@ pub(crate) fn unfilled_locked_seats(observed: &ObservedCluster) -> usize {
         .iter()
         .filter(|key| !is_survivor(key))
         .count()
+}
+
+/// Returns how many candidates can be expected to fill `vacancies` seats, or to become spares. An
+/// [obstructed](Candidate::is_obstructed) one does not count, so a new node is added beside it.
+///
+/// That is tried once for each seat and each spare. Further [failed
+/// additions](Candidate::is_failed_addition) do count, or a release that always crashes would fill
+/// the machines with nodes.
+pub(crate) fn supply(observed: &ObservedCluster, vacancies: usize) -> usize {
+    let count =
+        |counts: fn(&Candidate) -> bool| observed.candidates.iter().filter(|c| counts(c)).count();
+    let unobstructed = count(|candidate| !candidate.is_obstructed());
+    let failed_additions = count(Candidate::is_failed_addition);
+
+    let retries = vacancies + observed.rules.spare_node_count;
+    unobstructed + failed_additions.saturating_sub(retries)
 }

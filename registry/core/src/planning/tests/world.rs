@@ -84,6 +84,8 @@ pub(crate) struct Node {
     pub(crate) crashes: usize,
     pub(crate) surplus: Option<Now>,
     pub(crate) zone: Option<Zone>,
+    /// What keeps the node from a seat although it runs.
+    pub(crate) obstacle: Option<NodeStateReason>,
 }
 
 pub(crate) struct World {
@@ -104,6 +106,10 @@ pub(crate) struct World {
     pub(crate) raised: usize,
     /// A zone that has no power.
     pub(crate) dark: Option<Zone>,
+    /// The obstacle that every new node has.
+    pub(crate) obstacle_of_new_nodes: Option<NodeStateReason>,
+    /// The nodes that have had a seat.
+    pub(crate) seated: BTreeSet<u64>,
 }
 
 impl World {
@@ -121,6 +127,7 @@ impl World {
                 crashes: 0,
                 surplus: None,
                 zone: None,
+                obstacle: None,
             };
             (number, node)
         };
@@ -139,6 +146,8 @@ impl World {
             failures: 0,
             raised: 0,
             dark: None,
+            obstacle_of_new_nodes: None,
+            seated: (1..=n).collect(),
         }
     }
 
@@ -288,11 +297,12 @@ impl World {
                 label: NodeId::numbered(*number),
                 node_number: *number,
                 member: Some(member(*number)),
-                readiness_stage: if self.votes(*number) {
-                    CandidateStage::Ready
-                } else {
-                    CandidateStage::NotReady(NodeStateReason::Syncing)
+                readiness_stage: match &node.obstacle {
+                    Some(obstacle) => CandidateStage::NotReady(obstacle.clone()),
+                    None if self.votes(*number) => CandidateStage::Ready,
+                    None => CandidateStage::NotReady(NodeStateReason::Syncing),
                 },
+                was_validator: self.seated.contains(number),
                 instance_label_and_origin: Some((NodeId::numbered(*number), node.origin)),
                 not_needed_since: node.surplus,
             })
@@ -393,6 +403,12 @@ impl World {
             !deaf || planned.actions.is_empty(),
             "cut off, and does {planned:?}"
         );
+        let candidates = &observed.observed_cluster.candidates;
+        let has_obstacle =
+            |candidate: &&Candidate| self.nodes[&candidate.node_number].obstacle.is_some();
+        let obstructed = candidates.iter().filter(has_obstacle).count();
+        self.judge_waiting(&observed.observed_cluster, planned, obstructed)?;
+
         if spawns > 0 {
             let spares = if failed == 0 {
                 self.rules.spare_node_count
@@ -401,7 +417,7 @@ impl World {
             };
             let needed = failed.max(self.target.saturating_sub(self.set.len())) + spares;
             prop_assert!(
-                observed.observed_cluster.candidates.len() + spawns <= needed,
+                candidates.len() - obstructed + spawns <= needed,
                 "{spawns} more beside {:?} for {failed} failures",
                 observed.observed_cluster.candidates
             );
@@ -452,6 +468,40 @@ impl World {
         Ok(())
     }
 
+    /// Checks that no seat waits for a candidate with an obstacle, while a node could be added.
+    fn judge_waiting(
+        &self,
+        observed: &ObservedCluster,
+        planned: &Plan,
+        obstructed: usize,
+    ) -> Result<(), TestCaseError> {
+        let waits_for_obstructed = obstructed == observed.candidates.len()
+            && planned
+                .wait_reasons
+                .iter()
+                .any(|reason| matches!(reason, PlanWaitReason::Candidate { .. }));
+        let spawns = planned
+            .actions
+            .iter()
+            .any(|action| matches!(action, PlanAction::Spawn { .. }));
+
+        let is_held_back = planned.wait_reasons.iter().any(|reason| {
+            matches!(
+                reason,
+                PlanWaitReason::NodeLimit { .. } | PlanWaitReason::Confirmation { .. }
+            )
+        });
+        let never_seated = observed.candidates.iter().filter(|one| !one.was_validator);
+        let has_tried_again = never_seated.count() > 1;
+
+        prop_assert!(
+            !waits_for_obstructed || spawns || is_held_back || has_tried_again,
+            "waits for {:?}",
+            observed.candidates
+        );
+        Ok(())
+    }
+
     pub(crate) fn act(&mut self, action: PlanAction) -> Result<(), TestCaseError> {
         let now = self.now;
         match action {
@@ -475,6 +525,7 @@ impl World {
                         crashes: 0,
                         surplus: None,
                         zone,
+                        obstacle: self.obstacle_of_new_nodes.clone(),
                     },
                 );
             }
@@ -515,6 +566,7 @@ impl World {
             && let Some(next) = self.pending.take()
         {
             self.raised += usize::from(next.len() > self.set.len());
+            self.seated.extend(&next);
             self.set = next;
         }
     }
