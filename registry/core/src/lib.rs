@@ -116,12 +116,12 @@ pub use self::{
     },
 };
 
-/// Limit on the registered nodes, including those whose key was superseded by another.
+/// Limit on the registered nodes that have a seat or are running. Stopped ones do not count.
 pub const MAX_NODES_KNOWN: usize = 1_024;
 /// Limit on the admitted nodes that are not eligible as validators, so that they cannot crowd out
 /// those that are. A node that was removed no longer counts.
 pub const MAX_INELIGIBLE_NODES: usize = MAX_NODES_KNOWN / 4;
-/// Limit on how far the number in a requested label may exceed the highest number so far. Numbers
+/// Limit on how far the number in a requested label may exceed that of any trusted node. Numbers
 /// are never reused, so one request could otherwise use them all up.
 pub const MAX_NODE_NUMBER_JUMP: u64 = 100;
 /// Largest number in a label `node<number>`.
@@ -133,7 +133,7 @@ pub const MAX_ADDRESS_LEN: usize = 256;
 /// Bytes that `/p2p/` and a peer id add to an address.
 const PEER_ID_BYTES: usize = 57;
 
-// Every address of every registered node must fit into the list of peers that nodes receive.
+// Every address of every running node must fit into the list of peers that nodes receive.
 const _: () = assert!(MAX_NODES_KNOWN <= MAX_LISTED_PEERS);
 const _: () = assert!(MAX_ADDRESSES <= MAX_PEER_ADDRESSES);
 const _: () = assert!(MAX_ADDRESS_LEN + PEER_ID_BYTES <= MAX_PEER_ADDRESS_BYTES);

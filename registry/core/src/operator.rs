@@ -199,12 +199,12 @@ impl OperatorHandler<'_> {
         if kernel.membership.chain().is_none() {
             return Err(CallRefusal::StillForming.into());
         }
-        if let Err(shortfall) = planner::check_departure(&observed, label) {
+        let key = node.record.public_key;
+        if let Err(shortfall) = planner::check_departure(&observed, &key) {
             let label = label.clone();
             return Err(CallRefusal::Quorum { label, shortfall }.into());
         }
 
-        let key = node.record.public_key;
         let has_or_gets_seat = kernel.membership.has_or_gets_seat(&key);
 
         // The mark `Delete` is what keeps a deleted or barred node out. Replacing it with `Drain`
@@ -279,9 +279,15 @@ impl OperatorHandler<'_> {
         }
         let instance_label = managed.record.label.clone();
 
-        // Clear the mark of a drain or deletion, or the node would be stopped again.
+        // The mark of a deletion is part of a bar, which only an approval may lift.
         let kernel = &mut self.cluster.kernel;
-        if let Some(registered) = kernel.nodes.all().get(label)
+        let registered = kernel.nodes.all().get(label);
+        if registered.is_some_and(|node| access::is_barred(kernel, &node.record.public_key)) {
+            return Err(CallRefusal::Barred.into());
+        }
+
+        // Clear the mark of a drain or deletion, or the node would be stopped again.
+        if let Some(registered) = registered
             && registered.record.requested_departure.is_some()
         {
             let record = NodeRecord {

@@ -17,7 +17,7 @@ use super::{ChainOperation, ChangeProgress, VerbArgs, messages};
 /// Commands about nodes.
 #[derive(Clone, Debug, Subcommand)]
 pub enum NodesCommand<A: Args> {
-    /// Replace nodes in the validator set, then stop them. Their data is kept.
+    /// Replace nodes in the validator set, then stop them. They can return for a week.
     Drain(Labels<A>),
     /// Start stopped or drained nodes with their data.
     Start(Labels<A>),

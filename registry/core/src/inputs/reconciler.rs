@@ -7,7 +7,7 @@ use axolotl_common::{Member, NodeId};
 use super::RegistryCore;
 use crate::{
     features::{
-        history::{expiry, types::KeptStep},
+        history::{expiry, stopped, types::KeptStep},
         maintenance::requests,
     },
     kernel::{
@@ -38,6 +38,7 @@ impl ReconcilerInputs<'_> {
                 .managed_nodes
                 .note_startup(is_starting, out);
             advance_maintenance(core, out);
+            expire_stopped_nodes(core, out);
 
             let plan = core.current_plan(at.monotonic_now);
             if !plan.proposes_record() {
@@ -143,6 +144,20 @@ fn start_instance(
             .for_runtime(spec.program_path_or_image.as_deref());
     }
     command
+}
+
+/// Expires the records of stopped nodes. This is no action of the plan, because an operator could
+/// start such a node between the plan and the action.
+fn expire_stopped_nodes(core: &mut RegistryCore, out: &mut EffectCollector) {
+    let now = out.input_time.monotonic_now;
+    let expired = stopped::expired(&core.cluster, now);
+    if expired.is_empty() || !core.may_act(now) {
+        return;
+    }
+
+    for label in expired {
+        core.instances(out).expire(&label);
+    }
 }
 
 /// Moves the maintenance of a zone to its next stage, once the current stage is complete.

@@ -1,5 +1,6 @@
 //! The core on a simulated store that is cut off at every write in turn.
 
+mod ageing;
 pub(crate) mod cluster;
 mod departures;
 mod engine;

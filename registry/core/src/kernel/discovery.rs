@@ -1,13 +1,13 @@
 //! Builds the answers to `/discover`, `/health`, `/membership` and `/tokens`, and the lists of
 //! admitted and barred peers that directives carry.
 
-use std::time::Duration;
+use std::{cmp::Reverse, time::Duration};
 
 use axolotl_common::{
     Frontier, NodeId, PublicKey,
     registry_api::{
-        DiscoverResponse, DiscoveredNode, HealthResponse, MembershipResponse, NodeState, PeerEntry,
-        RecoveryStatus, TokenStatus, TokensResponse,
+        DiscoverResponse, DiscoveredNode, HealthResponse, MAX_LISTED_PEERS, MembershipResponse,
+        NodeState, PeerEntry, RecoveryStatus, TokenStatus, TokensResponse,
     },
 };
 
@@ -263,20 +263,45 @@ pub(crate) fn membership(
     }
 }
 
-/// Returns the nodes that peers are to admit, ordered by number: every registered node that still
-/// has access, and that no other key has superseded.
-pub(crate) fn peers(state: &KernelState) -> Vec<PeerEntry> {
-    let mut records: Vec<&NodeRecord> = state
-        .nodes
-        .all()
-        .values()
-        .map(|node| &node.record)
-        .filter(|record| {
-            record.superseded_by.is_none() && access::check_access(state, record).is_ok()
-        })
-        .collect();
-    records.sort_by_key(|record| record.node_number);
+/// Returns every registered node that still has access, and that no other key has superseded.
+fn admitted_nodes(state: &KernelState) -> impl Iterator<Item = &Node> {
+    state.nodes.all().values().filter(|Node { record, .. }| {
+        record.superseded_by.is_none() && access::check_access(state, record).is_ok()
+    })
+}
 
+/// Returns the nodes that every peer is to refuse.
+fn barred_nodes(state: &KernelState) -> impl Iterator<Item = &Node> {
+    let nodes = state.nodes.all().values();
+    nodes.filter(|node| access::is_barred(state, &node.record.public_key))
+}
+
+/// Returns how many nodes [`peers`] and [`barred_keys`] leave out, in that order.
+pub(crate) fn unlisted_counts(state: &KernelState) -> (usize, usize) {
+    (
+        admitted_nodes(state).skip(MAX_LISTED_PEERS).count(),
+        barred_nodes(state).skip(MAX_LISTED_PEERS).count(),
+    )
+}
+
+/// Returns the nodes that peers are to admit, ordered by number. If they are too many, leaves out
+/// those without a seat that have been silent longest.
+pub(crate) fn peers(state: &KernelState) -> Vec<PeerEntry> {
+    let mut nodes: Vec<&Node> = admitted_nodes(state).collect();
+    if nodes.len() > MAX_LISTED_PEERS {
+        nodes.sort_by_cached_key(|node| {
+            let has_seat = state.membership.has_or_gets_seat(&node.record.public_key);
+            Reverse((
+                has_seat,
+                node.volatile.last_seen_at,
+                node.record.node_number,
+            ))
+        });
+        nodes.truncate(MAX_LISTED_PEERS);
+    }
+
+    let mut records: Vec<&NodeRecord> = nodes.into_iter().map(|node| &node.record).collect();
+    records.sort_by_key(|record| record.node_number);
     records
         .into_iter()
         .map(|record| PeerEntry {
@@ -286,15 +311,13 @@ pub(crate) fn peers(state: &KernelState) -> Vec<PeerEntry> {
         .collect()
 }
 
-/// Returns the registered keys that every peer is to refuse.
+/// Returns the registered keys that every peer is to refuse, newest first. If they are too many,
+/// leaves out the oldest.
 pub(crate) fn barred_keys(state: &KernelState) -> Vec<PublicKey> {
-    state
-        .nodes
-        .labels()
-        .keys()
-        .filter(|key| access::is_barred(state, key))
-        .copied()
-        .collect()
+    let mut nodes: Vec<&Node> = barred_nodes(state).collect();
+    nodes.sort_by_key(|node| Reverse(node.record.node_number));
+    nodes.truncate(MAX_LISTED_PEERS);
+    nodes.iter().map(|node| node.record.public_key).collect()
 }
 
 /// Returns the addresses at which others are to dial a node.

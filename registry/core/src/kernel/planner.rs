@@ -55,7 +55,7 @@ pub(crate) mod vacancies;
 
 use std::cmp::Reverse;
 
-use axolotl_common::{Member, NodeId, sim_assert};
+use axolotl_common::{Member, NodeId, PublicKey, sim_assert};
 
 use self::{
     desired::{DesiredCluster, DesiredNodeState},
@@ -777,17 +777,17 @@ fn find_quorum_lack(observed: &ObservedCluster, members: &[Member]) -> Option<Qu
     cordon::quorum_lack(observed, members)
 }
 
-/// Checks that the chain stays live if the operator removes the node `label`. A node without a seat
-/// may always leave.
+/// Checks that the chain stays live if the operator removes the node with this key. A node without
+/// a seat may always leave.
 ///
 /// # Errors
 /// If the current set has no quorum, or if no replacement can be had and the remaining validators
 /// would be too few.
-pub fn check_departure(observed: &ObservedCluster, label: &NodeId) -> Result<(), QuorumShortfall> {
+pub fn check_departure(observed: &ObservedCluster, key: &PublicKey) -> Result<(), QuorumShortfall> {
     let remaining: Vec<Member> = observed
         .seats
         .iter()
-        .filter(|seat| seat.member.node_id != *label)
+        .filter(|seat| seat.member.public_key != *key)
         .map(|seat| seat.member.clone())
         .collect();
     let n = observed.seats.len();

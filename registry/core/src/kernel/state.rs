@@ -424,6 +424,22 @@ impl KernelState {
         }
     }
 
+    /// Returns since when a node without a seat has been stopped, or silent if it is not managed.
+    /// That is the start of this process at the earliest.
+    pub(crate) fn stopped_since(&self, node: &Node, now: Now) -> Option<Now> {
+        let since = match self.managed_nodes.managed_of(&node.record) {
+            Some(managed) => {
+                let is_stopped = !managed.is_running() && !managed.should_run();
+                is_stopped.then(|| managed.ended_at())
+            }
+            None => {
+                let last_seen_at = node.volatile.last_seen_at.unwrap_or_default();
+                (!self.is_recent_report(last_seen_at, now)).then_some(last_seen_at)
+            }
+        };
+        since.filter(|_| !self.membership.has_or_gets_seat(&node.record.public_key))
+    }
+
     /// Returns whether an untrusted node was removed, or has lost the endorsement that admitted it.
     pub(crate) fn has_lost_admission(&self, record: &NodeRecord) -> bool {
         let has_lost_endorsement = record.admitted_by_endorsement
@@ -455,7 +471,7 @@ impl KernelState {
     }
 
     /// Returns whether a trusted key has registered later, and asked for this node's label.
-    fn has_trusted_successor(&self, record: &NodeRecord) -> bool {
+    pub(crate) fn has_trusted_successor(&self, record: &NodeRecord) -> bool {
         self.nodes
             .successors_by_label(record)
             .any(|successor| self.is_trusted(successor))

@@ -473,10 +473,12 @@ fn scaling_up_waits_until_no_validator_is_failed() {
 fn a_departure_is_refused_below_the_minimum_size_or_without_a_voting_quorum() {
     let world = World::new(4, 10, true);
     let mut observed = world.observe();
-    assert_eq!(
-        check_departure(&observed.observed_cluster, &NodeId::numbered(2)),
-        Ok(())
-    );
+
+    // The seat is found by its key, whatever the record calls it.
+    let seat = &mut observed.observed_cluster.seats[1].member;
+    seat.node_id = NodeId::numbered(9);
+    let second = seat.public_key;
+    assert_eq!(check_departure(&observed.observed_cluster, &second), Ok(()));
     observed.observed_cluster.runtime_starts_nodes = false;
     observed.observed_cluster.rules.min_validators = 4;
     let lack = QuorumShortfall::BelowMinNodes {
@@ -484,14 +486,11 @@ fn a_departure_is_refused_below_the_minimum_size_or_without_a_voting_quorum() {
         min: 4,
     };
     assert_eq!(
-        check_departure(&observed.observed_cluster, &NodeId::numbered(2)),
+        check_departure(&observed.observed_cluster, &second),
         Err(lack)
     );
     observed.observed_cluster.rules.min_validators = 2;
-    assert_eq!(
-        check_departure(&observed.observed_cluster, &NodeId::numbered(2)),
-        Ok(())
-    );
+    assert_eq!(check_departure(&observed.observed_cluster, &second), Ok(()));
     for seat in &mut observed.observed_cluster.seats[2..] {
         seat.condition = ValidatorCondition::Waiting {
             why: NodeStateReason::HeartbeatOverdue,
@@ -504,7 +503,7 @@ fn a_departure_is_refused_below_the_minimum_size_or_without_a_voting_quorum() {
         quorum: 3,
     };
     assert_eq!(
-        check_departure(&observed.observed_cluster, &NodeId::numbered(2)),
+        check_departure(&observed.observed_cluster, &second),
         Err(lack)
     );
 }

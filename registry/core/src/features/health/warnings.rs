@@ -5,7 +5,7 @@ use std::fmt;
 use axolotl_common::{
     Epoch, FaultModel, Height, NodeId, QuorumRule, ValidatorSet, Zone,
     owners::OwnerName,
-    registry_api::{Notice, ZoneLossEffect},
+    registry_api::{MAX_LISTED_PEERS, Notice, ZoneLossEffect},
 };
 use serde::Serialize;
 use strum::{IntoStaticStr, VariantNames};
@@ -16,6 +16,7 @@ use crate::{
     cluster::Cluster,
     features::{scaling::spare_reports, upgrades::setting::ReleaseDrift},
     kernel::{
+        discovery,
         observe::{fences, refusals},
         recovery::Recovery,
         state::KernelState,
@@ -91,6 +92,13 @@ pub enum OperatorWarning {
         seats: usize,
         /// All seats.
         n: usize,
+    },
+    /// A list that nodes receive has no room for all its entries.
+    ListCut {
+        /// Stopped nodes that the list of peers leaves out.
+        peers: usize,
+        /// Keys that the list of bars leaves out.
+        bars: usize,
     },
     /// The owners have no charter.
     NoCharter,
@@ -262,6 +270,7 @@ impl OperatorWarning {
                 other_running_releases: vec!["axolotl-node:0.6.0".to_owned()],
                 upgrade_obstacle: None,
             })),
+            info.declare(&Self::ListCut { peers: 3, bars: 0 }),
             info.declare(&Self::NoCharter),
             info.declare(&Self::OwnerShare {
                 owner: "acme".parse().expect("a valid name"),
@@ -418,6 +427,11 @@ impl fmt::Display for OperatorWarning {
                 "{owner} owns {seats} of {n} seats: with a third or more, one owner can block every change of the owners, \
                  and the chain does not tolerate its faults; add owners, or move a seat with `axolotl registry owners move`"
             ),
+            Self::ListCut { peers, bars } => write!(
+                f,
+                "nodes take lists of at most {MAX_LISTED_PEERS} entries, so {peers} stopped peers and the {bars} oldest bars are \
+                 left out; such a peer is listed again when it returns, and the registry still refuses every barred key"
+            ),
             Self::NoCharter => f.write_str(
                 "the owners could not replace this registry; let them adopt a charter with \
                  `axolotl registry owners set-fault-model crash`",
@@ -546,6 +560,7 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<OperatorWarning> {
         .membership
         .ownership()
         .is_some_and(|ownership| ownership.charter.is_none());
+    let (peers, bars) = discovery::unlisted_counts(state);
 
     let warnings = [
         refusals::refusal_to_show(state).map(|fault| OperatorWarning::CannotHeal {
@@ -566,6 +581,7 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<OperatorWarning> {
         expired_reservation.map(|reservation| OperatorWarning::MaintenanceExpired {
             zone: reservation.zone.clone(),
         }),
+        (peers + bars > 0).then_some(OperatorWarning::ListCut { peers, bars }),
         lacks_charter.then_some(OperatorWarning::NoCharter),
         state
             .rules

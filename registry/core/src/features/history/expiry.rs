@@ -121,11 +121,7 @@ fn living_validators(state: &KernelState, verdicts: &LivenessVerdicts) -> usize 
             .is_some_and(|verdict| !matches!(verdict.state, NodeState::Failed | NodeState::Stopped))
     };
 
-    let members = state
-        .membership
-        .chain()
-        .into_iter()
-        .flat_map(|chain| chain.validators_in_force.members());
+    let members = state.validators_in_force().iter();
     members.filter(|member| lives(&member.public_key)).count()
 }
 
@@ -139,7 +135,7 @@ fn lacks_quorum(state: &KernelState, verdicts: &LivenessVerdicts) -> bool {
 
 /// Returns a reason to keep the data of every removed node: a lost quorum or a running recovery, an
 /// epoch that has not finalised a block yet, or an open conflict.
-fn reason_to_keep_all(
+pub(super) fn reason_to_keep_all(
     cluster: &Cluster,
     verdicts: &LivenessVerdicts,
     now: Now,

@@ -8,6 +8,7 @@
 //! | `full_copies` | which nodes keep every block |
 //! | `serving`, `handover` | which nodes must keep running because others need their data |
 //! | [`retention`], `expiry`, `room` | the data of removed nodes |
+//! | `stopped` | when the records of stopped nodes expire |
 //! | `disks`, `volumes` | disk space |
 
 pub(crate) mod copies;
@@ -20,6 +21,7 @@ pub(crate) mod restoration;
 pub mod retention;
 pub(crate) mod room;
 pub(crate) mod serving;
+pub(crate) mod stopped;
 pub mod types;
 pub(crate) mod volumes;
 pub mod warnings;

@@ -135,7 +135,7 @@ fn a_rebuilt_node_needs_a_new_approval_which_removes_its_old_key_from_the_status
 }
 
 /// Stores `count` records like that of `model`, each with a key of its own.
-fn store_copies(site: &mut Site<'_>, model: u8, count: usize) {
+pub(super) fn store_copies(site: &mut Site<'_>, model: u8, count: usize) {
     site.input(|core, at| {
         core.turn(at, |core, out| {
             let state = &mut core.cluster.kernel;

@@ -200,6 +200,13 @@ impl<'a> Site<'a> {
         }
     }
 
+    /// Lets a long time pass, with heartbeats only at its end.
+    pub(crate) fn skip(&mut self, time: Duration) {
+        self.life.at.monotonic_now += time;
+        self.life.at.wall_ms += time.as_millis() as u64;
+        self.pass(20);
+    }
+
     pub(crate) fn status(&mut self) -> StatusResponse {
         self.input(|core, at| core.reconciler().advance_recovery(at));
         self.input(|core, at| core.monitoring().status(at, Vec::new(), Vec::new()))

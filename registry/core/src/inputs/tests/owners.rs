@@ -3,8 +3,11 @@
 use axolotl_common::owners::{Endorsement, FoundingOwner, OwnerFault, OwnerName, Revocation};
 use serde_json::json;
 
-use super::*;
-use crate::types::owner_refusal::OwnershipCallRefusal;
+use super::{hand_started::Site, *};
+use crate::{
+    kernel::membership::EpochRecordSource,
+    types::{endorsements::EXTRA_ENDORSEMENTS, owner_refusal::OwnershipCallRefusal},
+};
 
 fn name(owner: u8) -> OwnerName {
     format!("org{owner}").parse().unwrap()
@@ -109,6 +112,48 @@ fn an_endorsement_needs_an_owners_signature_and_lasts_until_that_owner_revokes_i
         ..node(5)
     };
     assert!(!state.is_endorsed(&wiped));
+}
+
+#[test]
+fn a_stopped_former_validator_makes_room_for_another_endorsement() {
+    let mut disk = empty_disk();
+    let mut site = Site::start_with(&mut disk, owned_settings(), &[1, 2, 3, 4]);
+    let chain = site.core().state().membership.chain().unwrap().clone();
+    let endorse = |site: &mut Site<'_>, number| {
+        let endorsement =
+            Endorsement::new(&chain.genesis_document.chain(), &node(number), &key(101));
+        let request = EndorsementRequest::Endorse(endorsement);
+        refusal(Some(
+            site.input(|core, at| core.governance().endorse(at, request)),
+        ))
+    };
+    for number in (5..).take(2 + EXTRA_ENDORSEMENTS) {
+        assert_eq!(endorse(&mut site, number), None);
+        site.register(number, number, number, 1).unwrap();
+    }
+
+    // A record that is not pending has named node5.
+    let mut signed = chain.record().unwrap().clone();
+    signed.record.number.0 += 1;
+    signed.record.members[0] = node(5);
+    site.input(|core, at| {
+        core.turn(at, |core, out| {
+            let membership = &mut core.cluster.kernel.membership;
+            membership.add_record(signed, EpochRecordSource::AdoptedBlock, out);
+        })
+    });
+
+    site.running.remove(&6);
+    site.pass(20);
+    let refused = endorse(&mut site, 50);
+    assert!(
+        matches!(refused, Some(OwnershipCallRefusal::TooMany { .. })),
+        "{refused:?}"
+    );
+
+    site.running.remove(&5);
+    site.pass(20);
+    assert_eq!(endorse(&mut site, 50), None);
 }
 
 #[test]

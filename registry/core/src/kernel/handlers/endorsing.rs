@@ -8,6 +8,7 @@ use axolotl_common::{
 };
 
 use crate::{
+    Now,
     kernel::{membership::chain::TrackedChain, state::KernelState},
     types::{
         cluster_event::ClusterEvent,
@@ -30,9 +31,13 @@ pub(crate) fn submit(
     // Work on a copy, so that a refusal leaves the state unchanged.
     let mut updated = state.endorsements.clone();
     let event = match request {
-        EndorsementRequest::Endorse(endorsement) => {
-            endorse(state, chain, &mut updated, endorsement)?
-        }
+        EndorsementRequest::Endorse(endorsement) => endorse(
+            state,
+            chain,
+            &mut updated,
+            endorsement,
+            out.input_time.monotonic_now,
+        )?,
         EndorsementRequest::Revoke(revocation) => revoke(chain, &mut updated, revocation)?,
     };
 
@@ -75,6 +80,7 @@ fn endorse(
     chain: &TrackedChain,
     endorsements: &mut Endorsements,
     endorsement: Endorsement,
+    now: Now,
 ) -> Result<ClusterEvent, OwnershipCallRefusal> {
     let (ownership, owner) = find_owner(chain, &endorsement.owner_key)?;
     if !endorsement.verify(&chain.genesis_document.chain()) {
@@ -112,21 +118,29 @@ fn endorse(
         .map(|other| other.node_key)
         .collect();
     if other_endorsed_keys.len() >= max_endorsements {
-        // The owner is at its limit. Make room only by dropping the endorsement of a node that has
-        // not registered. Otherwise one owner could keep admitting new nodes until the table of
-        // nodes is full.
-        let unregistered_key = other_endorsed_keys
+        // The owner is at its limit. Make room only by dropping the endorsement of a former
+        // validator that has stopped, or else of a node that has not registered. Otherwise one owner
+        // could keep admitting new nodes until the table of nodes is full.
+        let is_stopped_former_validator = |key: &&PublicKey| {
+            let is_stopped = match state.nodes.by_key(key) {
+                Some(node) => state.stopped_since(node, now).is_some(),
+                None => !state.membership.has_or_gets_seat(key),
+            };
+            is_stopped && chain.has_named(key)
+        };
+        let is_unregistered = |key: &&PublicKey| state.nodes.by_key(key).is_none();
+
+        let unused_key = other_endorsed_keys
             .iter()
-            .find(|key| state.nodes.by_key(key).is_none());
-        let Some(unregistered_key) = unregistered_key else {
+            .find(is_stopped_former_validator)
+            .or_else(|| other_endorsed_keys.iter().find(is_unregistered));
+        let Some(unused_key) = unused_key else {
             return Err(OwnershipCallRefusal::TooMany {
                 owner: owner.name.clone(),
                 max_endorsed_nodes: max_endorsements,
             });
         };
-        endorsements
-            .endorsement_by_node_key
-            .remove(unregistered_key);
+        endorsements.endorsement_by_node_key.remove(unused_key);
     }
 
     endorsements

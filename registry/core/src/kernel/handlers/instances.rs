@@ -14,7 +14,7 @@ use crate::{
     MAX_NODE_NUMBER, Now,
     kernel::{
         fleet::{backoff::RestartUrgency, lifecycle::ManagedNode},
-        observe::{archives, fences, refusals, snapshot},
+        observe::{access, archives, fences, refusals, snapshot},
         state::KernelState,
     },
     types::{
@@ -24,8 +24,10 @@ use crate::{
             Instance, InstanceExit, InstanceOrigin, ListedInstance, RuntimeChange, RuntimeCommand,
             SpawnSpec, StoredManagedNode,
         },
+        node::NodeRecord,
         plan::SpawnReason,
         reason::{DeliberateStop, RemovalReason},
+        stored::StoreWrite,
     },
 };
 
@@ -249,6 +251,17 @@ impl InstanceHandler<'_> {
             .managed_nodes
             .reserve_number(highest_number, self.out);
 
+        // Detach a record that must outlive the instance, in case a copy of its key turns up.
+        if let Some(node) = self.state.nodes.node_run_by(label)
+            && access::is_kept_out_by_record(self.state, &node.record)
+        {
+            let record = NodeRecord {
+                instance_label: None,
+                ..node.record.clone()
+            };
+            self.state.nodes.put(record, self.out);
+        }
+
         // The node's label may differ from `label`, which names its instance: after a wipe of its
         // data, a node registers with a new key and gets a new label.
         let node_label = self
@@ -262,6 +275,37 @@ impl InstanceHandler<'_> {
         if let Some(node_label) = node_label {
             self.state.nodes.forget(&node_label);
         }
+
+        self.out.push(Effect::NotifyStreams);
+        self.out.event(&ClusterEvent::Removed {
+            node: label.clone(),
+        });
+    }
+
+    /// Drops the record of a stopped node. If the node is managed, only decides on the removal of
+    /// its instance, which the next plan carries out.
+    pub(crate) fn expire(&mut self, label: &NodeId) {
+        let Some(node) = self.state.nodes.all().get(label) else {
+            return;
+        };
+        sim_assert!(
+            !self
+                .state
+                .membership
+                .has_or_gets_seat(&node.record.public_key),
+            "no validator expires"
+        );
+
+        if let Some(managed) = self.state.managed_nodes.managed_of(&node.record) {
+            let instance = managed.record.label.clone();
+            self.remove(&instance, RemovalReason::Stopped(DeliberateStop::Drained));
+            return;
+        }
+
+        let number = node.record.node_number;
+        self.state.managed_nodes.reserve_number(number, self.out);
+        self.out.persist(StoreWrite::ExpireNode(label.clone()));
+        self.state.nodes.forget(label);
 
         self.out.push(Effect::NotifyStreams);
         self.out.event(&ClusterEvent::Removed {

@@ -34,7 +34,7 @@ use axolotl_common::{
 use crate::{
     MAX_ADDRESS_LEN, MAX_ADDRESSES, MAX_INELIGIBLE_NODES, MAX_NODE_NUMBER, MAX_NODE_NUMBER_JUMP,
     MAX_NODES_KNOWN, MAX_VERSION_LEN, Now,
-    kernel::{observe::access, state::KernelState},
+    kernel::{nodes::Node, observe::access, state::KernelState},
     types::{
         node::{NodeRecord, parse_address},
         refusal::{CallRefusal, NodeLabelAssignment, RequestFieldFault},
@@ -46,8 +46,8 @@ use crate::{
 /// refused process keeps trying for longer than this, so a node that has restarted is admitted.
 const PROCESS_ALIVE_TTL: Duration = Duration::from_secs(10);
 
-/// Limit on the records of strangers, including removed ones. A removed stranger stays on record so
-/// that it remains excluded, and such records must leave room for validators.
+/// Limit on the records of strangers, including removed ones until they expire. Such records must
+/// leave room for validators.
 const MAX_STRANGER_RECORDS: usize = MAX_NODES_KNOWN - MAX_INELIGIBLE_NODES;
 
 /// An accepted registration, ready to be stored.
@@ -203,7 +203,7 @@ fn admit_known_key(
     // The number of strangers (admitted nodes that may not validate) is limited. A node that had
     // lost its admission was not counted, so check the limit again when it returns.
     let returns_as_stranger = state.has_lost_admission(old) && is_admitted_stranger(state, &record);
-    if returns_as_stranger && !has_room_for_stranger(state) {
+    if returns_as_stranger && !has_room_for_stranger(state, now) {
         return Err(CallRefusal::Full);
     }
 
@@ -346,20 +346,36 @@ fn is_admitted_stranger(state: &KernelState, record: &NodeRecord) -> bool {
     !state.may_validate(record) && !state.has_lost_admission(record)
 }
 
-/// Returns whether fewer than [`MAX_INELIGIBLE_NODES`] strangers are admitted.
-fn has_room_for_stranger(state: &KernelState) -> bool {
+/// Returns whether fewer than [`MAX_INELIGIBLE_NODES`] strangers are admitted. A silent one counts
+/// until it expires, because it can resume its heartbeats without registering.
+fn has_room_for_stranger(state: &KernelState, now: Now) -> bool {
+    // A revoked node never expires, so it counts only while it runs.
+    let is_revoked_and_stopped = |node: &Node| {
+        node.record.seat_approval == SeatApproval::Revoked
+            && state.stopped_since(node, now).is_some()
+    };
+
     let nodes = state.nodes.all().values();
-    let admitted_strangers = nodes.filter(|node| is_admitted_stranger(state, &node.record));
+    let admitted_strangers = nodes
+        .filter(|node| is_admitted_stranger(state, &node.record) && !is_revoked_and_stopped(node));
     admitted_strangers.count() < MAX_INELIGIBLE_NODES
 }
 
 /// Checks that the limits on nodes and on strangers allow one more record.
 fn check_room_for_new_key(
     state: &KernelState,
+    now: Now,
     record: &NodeRecord,
     grant: Option<&AdmissionTokenRights>,
 ) -> Result<(), CallRefusal> {
-    let is_table_full = state.nodes.all().len() >= MAX_NODES_KNOWN;
+    // Records that keep a key out never expire, so they must not count towards any limit.
+    let counted_nodes = || {
+        let nodes = state.nodes.all().values();
+        nodes.filter(|node| !access::is_kept_out_by_record(state, &node.record))
+    };
+
+    let running_nodes = counted_nodes().filter(|node| state.stopped_since(node, now).is_none());
+    let is_table_full = running_nodes.count() >= MAX_NODES_KNOWN;
     let is_stranger = match grant {
         Some(AdmissionTokenRights::Instance(label)) => {
             !state.managed_nodes.managed().contains_key(label)
@@ -368,11 +384,11 @@ fn check_room_for_new_key(
         Some(AdmissionTokenRights::Connect) | None => !state.may_validate(record),
     };
 
-    let nodes = state.nodes.all().values();
-    let stranger_records = nodes
+    let stranger_records = counted_nodes()
         .filter(|node| !state.may_validate(&node.record))
         .count();
-    let accepts_strangers = stranger_records < MAX_STRANGER_RECORDS && has_room_for_stranger(state);
+    let accepts_strangers =
+        stranger_records < MAX_STRANGER_RECORDS && has_room_for_stranger(state, now);
 
     if is_table_full || (is_stranger && !accepts_strangers) {
         return Err(CallRefusal::Full);
@@ -393,7 +409,7 @@ fn admit_new_key(
         "a key that gets a label has none yet"
     );
 
-    check_room_for_new_key(state, &record, grant)?;
+    check_room_for_new_key(state, now, &record, grant)?;
     let nodes = state.nodes.all();
     if let Some(node) = nodes
         .values()
@@ -541,8 +557,17 @@ fn is_label_reserved(state: &KernelState, label: &NodeId) -> bool {
         return false;
     };
 
-    // Numbers are never reused, so one request for a very high number could exhaust them.
-    let is_too_high = number >= state.next_node_number() + MAX_NODE_NUMBER_JUMP;
+    // Numbers are never reused, so requests for high numbers could exhaust them. Strangers do not
+    // raise the limit, because their records expire and they could go on for ever.
+    let records = state.nodes.all().values().map(|node| &node.record);
+    let highest_trusted = records
+        .filter(|record| state.is_trusted(record))
+        .map(|record| record.node_number)
+        .fold(state.managed_nodes.highest_reserved_number(), u64::max);
+    let is_too_high = number
+        > state
+            .next_node_number()
+            .max(highest_trusted + MAX_NODE_NUMBER_JUMP);
     is_too_high
         || state
             .nodes

@@ -16,7 +16,7 @@ use axolotl_common::{
 };
 
 use super::{
-    KnownEpochs, MAX_ANSWERING_NODES,
+    KnownEpochs,
     reported::{ReportedHeadAndLock, is_oversized},
 };
 use crate::{Now, mutant, types::recovery_state::DurableRecoveryState};
@@ -90,7 +90,8 @@ impl RecoveryAnswerFault {
     }
 }
 
-/// The answers of all nodes.
+/// The answers of all nodes. Only registered nodes can answer, and [`Self::retain`] forgets those
+/// that are gone. A limit of its own would let stopped nodes shut out the survivors.
 #[derive(Clone, Debug, Default)]
 pub(super) struct CollectedRecoveryAnswers {
     by_node: BTreeMap<PublicKey, RecoveryAnswersOfNode>,
@@ -136,17 +137,11 @@ impl CollectedRecoveryAnswers {
             .any(|member| member.public_key == key);
 
         if let Some(acknowledgement) = answer.draft_acknowledgement {
-            let has_room = self.draft_acknowledgements.contains_key(&key)
-                || self.draft_acknowledgements.len() < MAX_ANSWERING_NODES;
-            if acknowledgement.member_key == key && has_room {
+            if acknowledgement.member_key == key {
                 self.draft_acknowledgements.insert(key, acknowledgement);
             } else {
                 faults.push(RecoveryAnswerFault::ForeignAcknowledgement);
             }
-        }
-
-        if !self.by_node.contains_key(&key) && self.by_node.len() >= MAX_ANSWERING_NODES {
-            return faults;
         }
 
         // Keep these small fields for nodes without a seat too. Once such a node gets a seat, the

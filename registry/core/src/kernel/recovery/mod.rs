@@ -88,8 +88,6 @@ pub const STAGING_TIMEOUT: Duration = Duration::from_secs(15);
 pub const STALL_REPORT_TTL: Duration = Duration::from_secs(30);
 /// Interval at which this start is introduced again to a node that has not confirmed it.
 pub const REINTRODUCTION_INTERVAL: Duration = Duration::from_secs(5);
-/// Limit on the nodes whose answers are kept: all that can be registered, members or not.
-pub const MAX_ANSWERING_NODES: usize = crate::MAX_NODES_KNOWN;
 
 /// The epochs and records that the registry knows.
 #[derive(Clone, Copy, Debug)]
