@@ -1,11 +1,13 @@
 //! The transport: TCP to literal addresses and host names, encrypted and multiplexed.
 
 use std::{
+    io,
     pin::Pin,
     task::{Context, Poll},
     time::Duration,
 };
 
+use futures::{FutureExt, future::BoxFuture};
 use hickory_resolver::{config::ResolverConfig, config::ResolverOpts, system_conf};
 use libp2p::{
     Multiaddr, PeerId, Transport, TransportError,
@@ -14,9 +16,12 @@ use libp2p::{
         transport::{Boxed, DialOpts, ListenerId, PortUse, TransportEvent},
         upgrade::Version,
     },
-    dns, identity, noise, tcp, yamux,
+    dns, identity,
+    multiaddr::Protocol,
+    noise, tcp, yamux,
 };
 use socket2::SockRef;
+use tokio::task::spawn_blocking;
 
 use super::limits::{MAX_UNSENT_BYTES, UNACKNOWLEDGED_TIMEOUT};
 
@@ -28,9 +33,7 @@ use super::limits::{MAX_UNSENT_BYTES, UNACKNOWLEDGED_TIMEOUT};
 pub(super) fn transport(
     key: &identity::Keypair,
 ) -> Result<Boxed<(PeerId, StreamMuxerBox)>, Box<dyn std::error::Error + Send + Sync>> {
-    let (config, options) = resolver_settings();
-    let tcp = tcp::tokio::Transport::new(tcp::Config::default().nodelay(true));
-    let transport = dns::tokio::Transport::custom(NoPortReuse(tcp), config, options)
+    let transport = Dialer(new_tcp())
         .map(|stream, _| {
             let socket = SockRef::from(&stream.0);
             if let Err(error) = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_TIMEOUT)) {
@@ -49,17 +52,18 @@ pub(super) fn transport(
     Ok(transport)
 }
 
-/// Dials from an ephemeral port, whichever behaviour asks.
-///
-/// libp2p binds a dial to `0.0.0.0:<listen port>` for NAT hole punching, which nodes do not use.
-/// That bind fails for as long as another socket has the port at any address of the machine.
-struct NoPortReuse<T>(T);
+fn new_tcp() -> tcp::tokio::Transport {
+    tcp::tokio::Transport::new(tcp::Config::default().nodelay(true))
+}
 
-impl<T: Transport + Unpin> Transport for NoPortReuse<T> {
-    type Output = T::Output;
-    type Error = T::Error;
-    type ListenerUpgrade = T::ListenerUpgrade;
-    type Dial = T::Dial;
+/// TCP that resolves a host name for each dial, and dials from an ephemeral port.
+struct Dialer(tcp::tokio::Transport);
+
+impl Transport for Dialer {
+    type Output = tcp::tokio::TcpStream;
+    type Error = io::Error;
+    type ListenerUpgrade = <tcp::tokio::Transport as Transport>::ListenerUpgrade;
+    type Dial = BoxFuture<'static, io::Result<Self::Output>>;
 
     fn listen_on(
         &mut self,
@@ -78,8 +82,18 @@ impl<T: Transport + Unpin> Transport for NoPortReuse<T> {
         address: Multiaddr,
         mut options: DialOpts,
     ) -> Result<Self::Dial, TransportError<Self::Error>> {
+        // libp2p binds a dial to `0.0.0.0:<listen port>` for NAT hole punching, which nodes do not
+        // use. That bind fails for as long as another socket has the port at any address.
         options.port_use = PortUse::New;
-        self.0.dial(address, options)
+
+        if matches!(
+            address.iter().next(),
+            Some(Protocol::Ip4(_) | Protocol::Ip6(_))
+        ) {
+            Ok(self.0.dial(address, options)?.boxed())
+        } else {
+            Ok(dial_name(address, options).boxed())
+        }
     }
 
     fn poll(
@@ -90,11 +104,24 @@ impl<T: Transport + Unpin> Transport for NoPortReuse<T> {
     }
 }
 
+/// Dials with a new resolver. A resolver reads `/etc/hosts` and `/etc/resolv.conf` only once, and
+/// would never learn of a name or a name server that is added or corrected later.
+async fn dial_name(address: Multiaddr, options: DialOpts) -> io::Result<tcp::tokio::TcpStream> {
+    let mut transport = spawn_blocking(|| {
+        let (config, resolver_options) = resolver_settings();
+        dns::tokio::Transport::custom(new_tcp(), config, resolver_options)
+    })
+    .await?;
+
+    let dial = transport.dial(address, options).map_err(io::Error::other)?;
+    dial.await.map_err(io::Error::other)
+}
+
 /// Returns the system's DNS settings with caching turned off. Names must be resolved again for each
 /// dial, because a restarted container has another address.
 fn resolver_settings() -> (ResolverConfig, ResolverOpts) {
     let (config, mut options) = system_conf::read_system_conf().unwrap_or_else(|error| {
-        tracing::warn!(%error, "no usable resolver configuration; only literal addresses and hosts-file names can be dialled");
+        tracing::debug!(%error, "no usable resolver configuration; only literal addresses and hosts-file names can be dialled");
         (
             ResolverConfig::from_parts(None, Vec::new(), Vec::new()),
             ResolverOpts::default(),
