@@ -278,7 +278,10 @@ impl NodeGauges {
         self.damaged_blocks.set(status.damaged_block_count as u64);
         self.set_latencies(&status.validator_latencies);
 
-        // The engine keeps the totals, so the counters are overwritten instead of incremented.
+        // The engine keeps the totals, and forgets former validators. So the counters are replaced
+        // instead of incremented.
+        self.missed_rounds.clear();
+        self.proposal_faults.clear();
         for (validator, count) in &sample.missed_rounds_by_proposer {
             let label = [("validator", validator.to_string())];
             let counter = self.missed_rounds.get_or_create(&label);

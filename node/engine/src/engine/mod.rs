@@ -34,6 +34,7 @@ mod heavy;
 mod metrics;
 mod previews;
 mod promises;
+mod proposer_counts;
 #[doc(hidden)]
 pub mod record_gossip;
 mod runner;
@@ -54,8 +55,7 @@ use axolotl_chain::{Chain, StateSyncDownload};
 use axolotl_common::LastObeyedAuthority;
 use axolotl_common::{
     Approval, Epoch, EquivocationEvidence, FrontierProofs, Hash, Height, KeyPair, PublicKey, Round,
-    SignedRecord, VolumeId,
-    membership::MAX_MEMBERS,
+    SignedRecord, ValidatorSet, VolumeId,
     recovery::{RegistryStart, SignedSealNote},
     registry_api::{BlockProposalFaultReport, Directive},
 };
@@ -210,15 +210,15 @@ pub struct EngineStatus {
     /// The highest epoch that this node has sealed. All earlier epochs are sealed too.
     pub highest_sealed_epoch: Option<Epoch>,
     /// The validators, or the authority, that this process has seen equivocate. Holds at most
-    /// [`MAX_MEMBERS`] keys.
+    /// `MAX_MEMBERS` keys.
     pub equivocators: BTreeSet<PublicKey>,
     /// The first evidence against each validator that has equivocated. The authority has no entry.
     pub equivocation_evidence: BTreeMap<PublicKey, EquivocationEvidence>,
     /// The proposals that this process could not vote for, by proposer. Holds at most
-    /// [`MAX_MEMBERS`] keys.
+    /// `MAX_MEMBERS` keys.
     pub block_proposal_faults: BTreeMap<PublicKey, BlockProposalFaultCounts>,
     /// The number of rounds that this process saw end without a decision, by proposer. Holds at
-    /// most [`MAX_MEMBERS`] keys.
+    /// most `MAX_MEMBERS` keys.
     pub undecided_rounds_by_proposer: BTreeMap<PublicKey, u64>,
     /// The length to which slow executions have extended the timeouts of this height, or zero.
     pub timeout_after_slow_execution: Duration,
@@ -264,24 +264,28 @@ impl EngineStatus {
             .collect()
     }
 
-    fn count_missed_round(&mut self, proposer: PublicKey) {
-        let has_entry = self.undecided_rounds_by_proposer.contains_key(&proposer);
-        if has_entry || self.undecided_rounds_by_proposer.len() < MAX_MEMBERS {
-            *self
-                .undecided_rounds_by_proposer
-                .entry(proposer)
-                .or_default() += 1;
+    fn count_missed_round(&mut self, proposer: PublicKey, validators: &ValidatorSet) {
+        let counts = &mut self.undecided_rounds_by_proposer;
+        if let Some(count) =
+            proposer_counts::counts_of(counts, proposer, |key| validators.contains(key))
+        {
+            *count += 1;
         }
     }
 
-    fn count_proposal_fault(&mut self, proposer: PublicKey, fault: BlockProposalFault) {
-        if self.block_proposal_faults.len() >= MAX_MEMBERS
-            && !self.block_proposal_faults.contains_key(&proposer)
-        {
+    fn count_proposal_fault(
+        &mut self,
+        proposer: PublicKey,
+        fault: BlockProposalFault,
+        validators: &ValidatorSet,
+    ) {
+        let counts = &mut self.block_proposal_faults;
+        let Some(faults) =
+            proposer_counts::counts_of(counts, proposer, |key| validators.contains(key))
+        else {
             return;
-        }
+        };
 
-        let faults = self.block_proposal_faults.entry(proposer).or_default();
         match fault {
             BlockProposalFault::Invalid => faults.invalid_blocks += 1,
             BlockProposalFault::NotInTime => faults.blocks_not_executed_in_time += 1,

@@ -805,6 +805,7 @@ impl EngineRunner {
         let unfitness = self.current_unfitness();
         let is_unfit = unfitness.is_some();
         let is_voting = driver.is_voter() && !is_unfit;
+        let head = self.chain.head();
 
         self.status.send_if_modified(|status| {
             if status.round != round {
@@ -818,7 +819,7 @@ impl EngineRunner {
             // repeat.
             for missed_round in (status.round.0..round.0).take(MAX_MEMBERS) {
                 if let Some(proposer) = driver.proposer_of(Round(missed_round)) {
-                    status.count_missed_round(proposer);
+                    status.count_missed_round(proposer, &head.next_block_validators);
                 }
             }
 

@@ -140,8 +140,9 @@ impl EngineRunner {
                         fault = fault.code(),
                         "a validator proposed a block that this node could not vote for"
                     );
+                    let head = self.chain.head();
                     self.status.send_modify(|status| {
-                        status.count_proposal_fault(proposer, fault);
+                        status.count_proposal_fault(proposer, fault, &head.next_block_validators);
                     });
                 }
                 Effect::Commit {
