@@ -18,6 +18,7 @@ pub mod forks;
 pub mod frontier;
 pub mod genesis;
 pub mod head_mark;
+pub mod head_proof;
 pub mod health;
 pub mod ids;
 pub mod json;

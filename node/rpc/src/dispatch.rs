@@ -101,6 +101,9 @@ async fn node_method(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer
         "web3_sha3" => own::sha3(rpc, params),
         "axolotl_status" => {
             params.at_most(1)?;
+            if let Ok(Some(query)) = params.optional_object(0) {
+                return records::head_proof(rpc, query).await;
+            }
             match params.optional(0)? {
                 Some(true) => rpc.heavy(records::status).await,
                 _ => own::status(rpc),

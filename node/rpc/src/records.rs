@@ -1,10 +1,13 @@
-//! The methods that return epoch records, for the people who approve or audit them.
+//! The methods that return epoch records, for the people who approve or audit them, and for
+//! gateways.
 
 use std::sync::Arc;
 
 use axolotl_chain::{Chain, EpochChange};
 use axolotl_common::{
     Epoch, EpochRecord, SignedRecord, ValidatorSet,
+    genesis::GenesisExcerpt,
+    head_proof::{HeadProof, HeadProofQuery},
     membership::MAX_RECORD_BYTES,
     proposal::{appointment_approvers, approvers, describe},
     registry_api::{OfflineRecordReviewData, PastEpochChange},
@@ -30,25 +33,58 @@ struct HistoryEntry {
 
 /// `axolotl_getEpochRecords`: the next final records after an epoch, oldest first. An empty list
 /// marks the end of the history.
-pub(super) fn history(rpc: &RpcCall, mut after: Epoch) -> Answer {
+pub(super) fn history(rpc: &RpcCall, after: Epoch) -> Answer {
+    let entry = |(index, change): (usize, EpochChange)| HistoryEntry {
+        preceding_record: (index == 0).then(|| change.predecessor_record.clone()),
+        change: describe_change(rpc.chain().spec(), change),
+    };
+    let changes = page_after(rpc.chain(), after)?.into_iter();
+    rpc.json(&Vec::from_iter(changes.enumerate().map(entry)))
+}
+
+/// `axolotl_status` with a [`HeadProofQuery`].
+pub(super) async fn head_proof(rpc: &RpcCall, query: HeadProofQuery) -> Answer {
+    let head = rpc.chain().head();
+    let mut proof = HeadProof {
+        certificate: head.certificate.clone(),
+        ..HeadProof::default()
+    };
+
+    // A gateway asks twice a second, and must not wait behind traces unless it needs records.
+    if query.proof_after >= Some(head.next_block_validators.epoch()) {
+        return rpc.json(&proof);
+    }
+
+    rpc.heavy(move |rpc| {
+        let spec = rpc.chain().spec();
+        if query.proof_after.is_none() {
+            let excerpt = spec.genesis_excerpt.clone();
+            proof.genesis = excerpt.or_else(|| GenesisExcerpt::of(&spec.genesis, None));
+        }
+
+        let changes = page_after(rpc.chain(), query.proof_after.unwrap_or(Epoch(0)))?;
+        proof.records = Vec::from_iter(changes.into_iter().map(|change| change.signed_record));
+        rpc.json(&proof)
+    })
+    .await
+}
+
+/// Returns the next changes after an epoch, as far as they fit an answer.
+fn page_after(chain: &Chain, mut after: Epoch) -> Result<Vec<EpochChange>, RpcError> {
     let mut page = Vec::new();
     let mut bytes = 0;
     while page.len() < MAX_PAGE_RECORDS
         && bytes < MAX_RECORD_BYTES
-        && let Some(change) = rpc
-            .chain()
+        && let Some(change) = chain
             .epochs()
             .successor(after)
             .map_err(RpcError::internal)?
     {
         after = change.signed_record.record.number;
         bytes += change.signed_record.size();
-        page.push(HistoryEntry {
-            preceding_record: page.is_empty().then(|| change.predecessor_record.clone()),
-            change: describe_change(rpc.chain().spec(), change),
-        });
+        page.push(change);
     }
-    rpc.json(&page)
+    Ok(page)
 }
 
 /// Converts an epoch change to its API form, with a description and the list of its approvers.

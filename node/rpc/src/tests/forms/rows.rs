@@ -64,8 +64,13 @@ pub(super) fn about_the_node(varied: &Varied) -> Vec<Row> {
         row(
             "axolotl_status",
             "object",
-            [json!([]), json!([true])],
-            [(json!([7]), -32602)],
+            [
+                json!([]),
+                json!([true]),
+                json!([{ "proofAfter": null }]),
+                json!([{ "proofAfter": 0 }]),
+            ],
+            [(json!([7]), -32602), (json!([{}]), -32602)],
         ),
         row(
             "axolotl_getEpochRecords",
