@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{HistoryFloor, Role, StatusResponse};
+use super::{HistoryFloor, NodeState, Role, StatusResponse};
 use crate::{Hash, NodeId};
 
 /// Answer to `GET /status` with `Prefer: return=minimal`. A full status also decodes as this type.
@@ -31,6 +31,16 @@ pub struct NodeRoute {
     pub id: NodeId,
     /// Whether the node's state is `healthy`.
     pub is_healthy: bool,
+    /// Whether the node's state is `failed`; absent in releases up to 0.7.
+    #[serde(rename = "failed", default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_failed: bool,
+    /// Whether the node's state is `stopped`; absent in releases up to 0.7.
+    #[serde(
+        rename = "stopped",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub is_stopped: bool,
     /// libp2p peer id.
     pub peer_id: String,
     /// URL of the node's JSON-RPC API, as other nodes reach it.
@@ -50,6 +60,8 @@ impl From<StatusResponse> for NodeList {
             let route = NodeRoute {
                 id: node.id,
                 is_healthy: node.is_healthy,
+                has_failed: node.state == NodeState::Failed,
+                is_stopped: node.state == NodeState::Stopped,
                 peer_id: node.peer_id,
                 rpc_url: node.rpc_url,
                 public_rpc_url: node.public_rpc_url,
