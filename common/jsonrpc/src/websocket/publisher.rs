@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use axolotl_common::head_mark::HeadMark;
 use axolotl_service::http_server::websocket::{CloseCode, WebSocketCloseReason, WriterStopReason};
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
@@ -48,8 +49,8 @@ pub(super) struct SubscriptionPublisher<'a, S: EventSource> {
     /// nodes for both.
     head_changes: Option<BoxStream<'static, ()>>,
     pool_transactions: Option<Receiver<S::Transaction>>,
-    /// The height of the head at the last check. A lower head means that blocks were lost.
-    last_seen_head_height: u64,
+    /// The head at the last check.
+    last_seen_head: HeadMark,
     /// When blocks are read next, regardless of new heads.
     next_block_read_at: Option<Instant>,
     consecutive_refusals: u32,
@@ -92,7 +93,7 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
             subscriptions: Vec::new(),
             head_changes: None,
             pool_transactions: None,
-            last_seen_head_height: 0,
+            last_seen_head: HeadMark::default(),
             next_block_read_at: None,
             consecutive_refusals: 0,
             was_syncing: false,
@@ -127,7 +128,7 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
         if self.subscriptions.iter().all(is_pool_subscription) {
             self.head_changes = None;
             self.next_block_read_at = None;
-            self.last_seen_head_height = 0;
+            self.last_seen_head = HeadMark::default();
         } else if self.head_changes.is_none() {
             self.head_changes = Some(self.source.head_changes().fuse().boxed());
         }
@@ -182,11 +183,19 @@ impl<'a, S: EventSource> SubscriptionPublisher<'a, S> {
     ///
     /// Ends the connection if the head has moved back, or if the client lags too far.
     fn next_block(&mut self) -> Result<Option<u64>, WebSocketCloseReason> {
-        let head = self.source.head().height();
-        let previous_head = std::mem::replace(&mut self.last_seen_head_height, head);
-        if head < previous_head {
-            let reason = format!("blocks were lost: the chain continues from block {head}");
-            return Err(WebSocketCloseReason::new(CloseCode::Restart, reason));
+        let mark = self.source.head();
+        let head = mark.height();
+        let previous = std::mem::replace(&mut self.last_seen_head, mark);
+        if head < previous.height() {
+            // Only a new epoch drops final blocks. Otherwise a gateway has given up a head that it
+            // could not confirm, and an indexer must not roll back for that.
+            return Err(if mark.epoch() > previous.epoch() {
+                let reason = format!("blocks were lost: the chain continues from block {head}");
+                WebSocketCloseReason::new(CloseCode::Restart, reason)
+            } else {
+                let reason = format!("the nodes do not confirm the blocks above {head}");
+                WebSocketCloseReason::new(CloseCode::Again, reason)
+            });
         }
 
         let next_height = self
