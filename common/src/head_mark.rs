@@ -7,6 +7,8 @@
 
 use std::{fmt, str::FromStr};
 
+use serde::{Deserialize, Serialize};
+
 use crate::ids::{Epoch, Hash, Height};
 
 /// Name of the HTTP header that carries a head mark.
@@ -20,7 +22,8 @@ pub const MAX_HEIGHT: u64 = u64::MAX >> 1;
 ///
 /// Marks are ordered by epoch first. Normally epoch and height grow together. But if an operator
 /// accepts data loss, the new epoch continues from a lower block, and clients must follow it there.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
 pub struct HeadMark {
     /// The first four bytes of the genesis hash. Marks of different chains are not compared.
     genesis_hash_prefix: u32,
@@ -130,6 +133,20 @@ impl FromStr for HeadMark {
             epoch: epoch.parse().map_err(|_| ParseMarkError)?,
             height,
         })
+    }
+}
+
+impl From<HeadMark> for String {
+    fn from(mark: HeadMark) -> Self {
+        mark.to_string()
+    }
+}
+
+impl TryFrom<String> for HeadMark {
+    type Error = ParseMarkError;
+
+    fn try_from(text: String) -> Result<Self, ParseMarkError> {
+        text.parse()
     }
 }
 

@@ -18,7 +18,7 @@ pub use self::{
         MAX_EPOCH_STEP, PlannedRecordFault, ValidatorListFault, check_members,
         check_pending_record, check_planned, check_unsigned_record, leaves_room_for_recovery,
     },
-    lineage::{BrokenRecordChain, changes_owners, follow_owners, follow_records},
+    lineage::{BrokenRecordChain, RecordChain, changes_owners, follow_owners, follow_records},
     moved_seats::SeatChangeCounts,
 };
 use crate::{

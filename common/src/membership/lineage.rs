@@ -15,41 +15,88 @@ use crate::{
 #[error("the record of epoch {0} is not the next one of this chain")]
 pub struct BrokenRecordChain(pub Epoch);
 
-/// Verifies `records`, which must be all records since the genesis in order, and returns the
-/// validator set of the last one.
-///
-/// # Errors
-/// At the first record that does not succeed the one before it, or lacks the authority's signature
-/// or the owners' approval.
-pub fn follow_records(
-    genesis: &GenesisDocument,
-    records: &[SignedRecord],
-) -> Result<ValidatorSet, BrokenRecordChain> {
-    let chain = genesis.chain();
-    let authorities = genesis.axolotl().authorities();
-    let mut current_set = ValidatorSet::new(
-        &chain,
-        &genesis.first_epoch_record(),
-        genesis.axolotl().quorum_rule,
-    );
-    let mut sets = ValidatorSets::new();
+/// The validator sets that follow from a genesis, and from the records after it so far.
+#[derive(Clone, Debug)]
+pub struct RecordChain {
+    chain: ChainRef,
+    authorities: GenesisAuthorities,
+    /// The newest [`MAX_KNOWN_EPOCHS`](crate::recovery::MAX_KNOWN_EPOCHS) sets before `newest_set`.
+    earlier_sets: ValidatorSets,
+    newest_set: ValidatorSet,
+}
 
-    for signed in records {
+impl RecordChain {
+    /// Starts with the validators of the genesis.
+    pub fn new(genesis: &GenesisDocument) -> Self {
+        let chain = genesis.chain();
+        let rule = genesis.axolotl().quorum_rule;
+        Self {
+            chain,
+            authorities: genesis.axolotl().authorities(),
+            earlier_sets: ValidatorSets::new(),
+            newest_set: ValidatorSet::new(&chain, &genesis.first_epoch_record(), rule),
+        }
+    }
+
+    /// Verifies the next record, and adds its validators.
+    ///
+    /// # Errors
+    /// When the record does not succeed the newest one, or lacks the authority's signature or the
+    /// owners' approval.
+    pub fn follow(&mut self, signed: &SignedRecord) -> Result<(), BrokenRecordChain> {
         let record = &signed.record;
-        sets = with_set_added(&sets, current_set.clone());
+        let chain = &self.chain;
+        let current_set = &self.newest_set;
+        let sets = with_set_added(&self.earlier_sets, current_set.clone());
 
         let is_valid_successor = record.predecessor_hash == current_set.record_hash()
-            && authorities.signer_among(&chain, &sets, signed).is_some()
+            && self
+                .authorities
+                .signer_among(chain, &sets, signed)
+                .is_some()
             && check_members(record).is_ok()
-            && check_succession(&chain, &current_set, record).is_ok()
-            && check_consent(&chain, &current_set, signed).is_ok();
+            && check_succession(chain, current_set, record).is_ok()
+            && check_consent(chain, current_set, signed).is_ok();
         if !is_valid_successor {
             return Err(BrokenRecordChain(record.number));
         }
 
-        current_set = ValidatorSet::new(&chain, record, current_set.rule());
+        self.newest_set = ValidatorSet::new(chain, record, current_set.rule());
+        self.earlier_sets = sets;
+        Ok(())
     }
-    Ok(current_set)
+
+    /// Returns the chain that the records belong to.
+    pub fn chain(&self) -> &ChainRef {
+        &self.chain
+    }
+
+    /// Returns the validators of the newest record.
+    pub fn newest_set(&self) -> &ValidatorSet {
+        &self.newest_set
+    }
+
+    /// Returns the validators of an epoch; `None` if it is unknown or too old.
+    pub fn set_of(&self, epoch: Epoch) -> Option<&ValidatorSet> {
+        let newest = Some(&self.newest_set).filter(|set| set.epoch() == epoch);
+        newest.or_else(|| self.earlier_sets.get(&epoch))
+    }
+}
+
+/// Verifies `records`, which must be all records since the genesis in order, and returns the
+/// validator set of the last one.
+///
+/// # Errors
+/// At the first record that [`RecordChain::follow`] refuses.
+pub fn follow_records(
+    genesis: &GenesisDocument,
+    records: &[SignedRecord],
+) -> Result<ValidatorSet, BrokenRecordChain> {
+    let mut record_chain = RecordChain::new(genesis);
+    for signed in records {
+        record_chain.follow(signed)?;
+    }
+    Ok(record_chain.newest_set)
 }
 
 /// Returns whether a record changes who may appoint the registry: it changes the owners' shares, or
