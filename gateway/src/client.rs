@@ -11,12 +11,13 @@ use axolotl_common::{
     Epoch, Hash, Height, Origin,
     genesis::is_development_chain,
     head_mark::{HEAD_HEADER, HeadMark},
+    head_proof::{HeadProof, HeadProofQuery},
     json,
     registry_api::NodeList,
 };
 use axolotl_jsonrpc::{error::ErrorKind, merged::MERGED_HEADER};
 use axolotl_service::{
-    http_client::{self, ServerTlsFault, TlsTrust, read_body},
+    http_client::{self, RenewableClient, ServerTlsFault, TlsTrust, read_body},
     prefer::{MINIMAL, PREFER_HEADER},
     registry_urls::{RegistrySendError, RegistryUrls, ReplicaRetryPolicy},
     request_id::{REQUEST_ID_HEADER, RequestId},
@@ -56,6 +57,10 @@ pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 const ANSWER_TTL: Duration = Duration::from_millis(500);
 /// Largest status response. A registry's has about 2 KB for each of up to 1,024 nodes.
 const MAX_STATUS_BYTES: usize = 4 << 20;
+/// Timeout for one page of a [`HeadProof`], whose records the node may have to read from disk.
+const PROOF_TIMEOUT: Duration = Duration::from_secs(5);
+/// Largest page of a [`HeadProof`]: the end of a genesis, and up to 2 MiB of records as JSON.
+const MAX_PROOF_BYTES: usize = 16 << 20;
 
 /// The fields of a node's status that the gateway uses. A node's minimal status has no others.
 #[derive(Deserialize)]
@@ -86,6 +91,17 @@ struct StatusResponse {
     result: NodeStatus,
 }
 
+#[derive(Deserialize)]
+struct HeadProofResponse {
+    result: Option<HeadProof>,
+    error: Option<ErrorCode>,
+}
+
+#[derive(Deserialize)]
+struct ErrorCode {
+    code: i64,
+}
+
 /// Why there is no status.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StatusError {
@@ -99,8 +115,12 @@ pub(crate) enum StatusError {
     Send(#[from] RegistrySendError),
     #[error("{url} returned {status}")]
     Failed { url: String, status: StatusCode },
-    #[error("its response exceeds {MAX_STATUS_BYTES} bytes")]
-    TooLarge,
+    #[error("its response exceeds {0} bytes")]
+    TooLarge(usize),
+    #[error("it does not know the request for a proof of its head")]
+    GivesNoProofs,
+    #[error("it does not prove its head at present")]
+    NoProof,
     #[error("its response is not a valid status: {0}")]
     Json(#[from] serde_json::Error),
 }
@@ -130,7 +150,7 @@ async fn fetch_status(request: RequestBuilder) -> Result<(NodeStatus, usize), St
         .headers()
         .get(MERGED_HEADER)
         .and_then(|value| value.to_str().ok()?.parse().ok());
-    let answer: StatusResponse = read_status(response).await?;
+    let answer: StatusResponse = read_status(response, MAX_STATUS_BYTES).await?;
     Ok((answer.result, lanes.unwrap_or(0)))
 }
 
@@ -169,12 +189,17 @@ pub(crate) async fn unbatch(
 }
 
 /// Reads the status of the registry or a node.
-async fn read_status<T: DeserializeOwned>(response: Response) -> Result<T, StatusError> {
+async fn read_status<T: DeserializeOwned>(
+    response: Response,
+    max_bytes: usize,
+) -> Result<T, StatusError> {
     if response.status() == StatusCode::UNAUTHORIZED {
         return Err(StatusError::Unauthorized);
     }
-    let body = read_body(response, MAX_STATUS_BYTES).await?;
-    Ok(json::from_slice(&body.ok_or(StatusError::TooLarge)?)?)
+    let body = read_body(response, max_bytes).await?;
+    Ok(json::from_slice(
+        &body.ok_or(StatusError::TooLarge(max_bytes))?,
+    )?)
 }
 
 /// The registry's last node list with its entity tag. Earlier releases send no tag.
@@ -213,9 +238,10 @@ enum NodeRequestKind {
 /// The HTTP client, and the chain that it is bound to.
 #[derive(Debug)]
 pub(crate) struct GatewayHttpClient {
-    node_http: reqwest::Client,
+    /// The template of each node's own client.
+    node_http: RenewableClient,
     /// A separate client for the registry, so that no node can impersonate the registry.
-    registry_http: reqwest::Client,
+    registry_http: RenewableClient,
     node_token: Option<TokenFile>,
     /// Set from disk, or by the first node that answers.
     genesis_hash: OnceLock<Hash>,
@@ -230,14 +256,16 @@ impl GatewayHttpClient {
         node_token: Option<TokenFile>,
         genesis: Option<Hash>,
     ) -> reqwest::Result<Self> {
-        let build_client = |trust| {
-            http_client::trusting(trust)
-                .no_proxy()
-                .tcp_nodelay(true)
-                .timeout(ANSWER_TIMEOUT)
-                .pool_idle_timeout(IDLE_TIMEOUT)
-                .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
-                .build()
+        let build_client = |trust: TlsTrust| {
+            RenewableClient::new(move || {
+                http_client::trusting(trust.clone())
+                    .no_proxy()
+                    .tcp_nodelay(true)
+                    .timeout(ANSWER_TIMEOUT)
+                    .pool_idle_timeout(IDLE_TIMEOUT)
+                    .pool_max_idle_per_host(MAX_IDLE_CONNECTIONS)
+                    .build()
+            })
         };
         Ok(Self {
             node_http: build_client(trust.clone())?,
@@ -276,9 +304,11 @@ impl GatewayHttpClient {
         self.genesis_height.get_or_init(|| origin);
     }
 
-    fn post(&self, address: &str, body: Bytes) -> RequestBuilder {
-        let request = self
-            .node_http
+    fn post(&self, node: &Node, address: &str, body: Bytes) -> RequestBuilder {
+        let request = node
+            .http
+            .get_or_init(|| self.node_http.with_own_connections())
+            .current()
             .post(address)
             .header(CONTENT_TYPE, "application/json")
             .body(body);
@@ -335,7 +365,7 @@ impl GatewayHttpClient {
         let _call_in_flight = node.begin_call();
 
         let mut request = self
-            .post(&address, body.clone())
+            .post(node, &address, body.clone())
             .header(HEAD_HEADER, seen.to_string());
         if let Some(id) = id {
             request = request.header(REQUEST_ID_HEADER, id.as_str());
@@ -421,12 +451,26 @@ impl GatewayHttpClient {
         outcomes
     }
 
-    /// Asks a node for its status.
+    /// Asks a node for its status. If the node is not ready, its connections are retired, because
+    /// its name may have moved to a working one.
     pub(crate) async fn probe(&self, node: &Node) -> NodeProbeResult {
+        let outcome = self.probe_addresses(node).await;
+
+        let is_working = matches!(
+            outcome,
+            NodeProbeResult::Synced { is_ready: true, .. } | NodeProbeResult::Busy
+        );
+        if !is_working && let Some(http) = node.http.get() {
+            http.retire_connections();
+        }
+        outcome
+    }
+
+    async fn probe_addresses(&self, node: &Node) -> NodeProbeResult {
         let mut outcome = NodeProbeResult::Unavailable;
         for address in &node.endpoints.urls {
             let body = request("1", "axolotl_status", &serde_json::json!([]));
-            let (status, lanes) = match fetch_status(self.post(address, body)).await {
+            let (status, lanes) = match fetch_status(self.post(node, address, body)).await {
                 Ok(answer) => answer,
                 Err(StatusError::Http(error))
                     if error.is_timeout() && has_just_answered(node, address) =>
@@ -476,6 +520,30 @@ impl GatewayHttpClient {
         outcome
     }
 
+    /// Asks a callable node for one page of the proof of its head.
+    pub(crate) async fn head_proof(
+        &self,
+        node: &Node,
+        query: HeadProofQuery,
+    ) -> Result<HeadProof, StatusError> {
+        let address = node.address().ok_or(StatusError::NoProof)?;
+        let body = request("1", "axolotl_status", &serde_json::json!([query]));
+        let request = self.post(node, &address, body).timeout(PROOF_TIMEOUT);
+
+        let exchange = async { read_status(request.send().await?, MAX_PROOF_BYTES).await };
+        let answer: HeadProofResponse = tokio::select! {
+            answer = exchange => answer?,
+            () = node.lost() => return Err(StatusError::NoProof),
+        };
+
+        match answer.error {
+            Some(error) if error.code == ErrorKind::InvalidParams as i64 => {
+                Err(StatusError::GivesNoProofs)
+            }
+            _ => answer.result.ok_or(StatusError::NoProof),
+        }
+    }
+
     /// Opens the status feed of a callable node. The feed records the node's head, and ends as soon
     /// as the node is not ready.
     pub(crate) fn node_feed(&self, node: &Arc<Node>, ended: Arc<Notify>) -> Option<ServerFeed> {
@@ -483,7 +551,9 @@ impl GatewayHttpClient {
         let genesis = self.genesis()?;
 
         let body = request("1", "axolotl_status", &serde_json::json!([]));
-        let request = self.post(&address, body).header(PREFER_HEADER, MINIMAL);
+        let request = self
+            .post(node, &address, body)
+            .header(PREFER_HEADER, MINIMAL);
         let response = request
             .header(ACCEPT, FEED_TYPE)
             .timeout(FEED_TIMEOUT)
@@ -501,7 +571,7 @@ impl GatewayHttpClient {
             let is_usable = is_same_node && status.is_ready_for_transactions && !status.syncing;
             if is_usable {
                 node.set_oldest_height(status.oldest_block, status.genesis_height);
-                node.note_head(HeadMark::new(&genesis, status.epoch, status.height));
+                node.report_head(HeadMark::new(&genesis, status.epoch, status.height));
             }
             is_usable
         };
@@ -522,10 +592,11 @@ impl GatewayHttpClient {
     ) -> Option<ServerFeed> {
         let token = token_file.map(read_plain_token).transpose().ok()?;
         let http = self.registry_http.clone();
+        let current_http = http.current();
         let urls = urls.clone();
 
         let request = move |url: &str| {
-            let request = http
+            let request = current_http
                 .get(format!("{url}/status"))
                 .header(PREFER_HEADER, MINIMAL)
                 .header(IF_NONE_MATCH, tag.clone())
@@ -538,7 +609,7 @@ impl GatewayHttpClient {
         };
         let response = async move {
             let sent = urls
-                .send(ReplicaRetryPolicy::Never, STATUS_TIMEOUT, request)
+                .send(&http, ReplicaRetryPolicy::Never, STATUS_TIMEOUT, request)
                 .await;
             sent.ok().map(|(_, response)| response)
         };
@@ -559,7 +630,7 @@ impl GatewayHttpClient {
         let token = token_file.map(read_plain_token).transpose()?;
 
         let request = |url: &str| {
-            let request = self.registry_http.get(format!("{url}/status"));
+            let request = self.registry_http.current().get(format!("{url}/status"));
             let mut request = request
                 .header(PREFER_HEADER, MINIMAL)
                 .timeout(STATUS_TIMEOUT);
@@ -573,7 +644,12 @@ impl GatewayHttpClient {
         };
 
         let (url, response) = urls
-            .send(ReplicaRetryPolicy::Never, STATUS_TIMEOUT, request)
+            .send(
+                &self.registry_http,
+                ReplicaRetryPolicy::Never,
+                STATUS_TIMEOUT,
+                request,
+            )
             .await?;
         let url = url.to_string();
         let status = response.status();
@@ -587,7 +663,7 @@ impl GatewayHttpClient {
         }
 
         let tag = response.headers().get(ETAG).cloned();
-        let list: NodeList = read_status(response).await?;
+        let list: NodeList = read_status(response, MAX_STATUS_BYTES).await?;
         *cached = tag.map(|tag| (tag, list.clone()));
         Ok(list)
     }

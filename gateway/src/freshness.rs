@@ -1,8 +1,9 @@
 //! Whether the gateway's answers show the chain as it is now.
 //!
 //! A node that is cut off from the chain still answers, from its last block. The gateway goes on
-//! using it, because old answers are better than none, and `/readyz` stays green. But operators,
-//! load balancers and clients must be able to tell: by a warning, `/currentz` and `eth_syncing`.
+//! using it if that is the newest block which it knows to be final, and `/readyz` stays green. But
+//! operators, load balancers and clients must be able to tell: by a warning, `/currentz` and
+//! `eth_syncing`.
 //!
 //! A node is *current* while it reports itself ready, and the gateway believes its head. Nodes
 //! judge their readiness by the chain's own timing, so the pauses of an idle chain do not count

@@ -84,10 +84,13 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
 }
 
 async fn ready(State(gateway): State<Gateway>) -> Response {
-    match gateway.relay.nodes.count() {
-        0 => (StatusCode::SERVICE_UNAVAILABLE, "no node is available").into_response(),
-        _ => "ok".into_response(),
-    }
+    let nodes = &gateway.relay.nodes;
+    let why = match nodes.count() {
+        0 => "no node is available",
+        _ if nodes.can_serve(Instant::now().into_std()) => return "ok".into_response(),
+        _ => "no node has the newest blocks",
+    };
+    (StatusCode::SERVICE_UNAVAILABLE, why).into_response()
 }
 
 async fn current(State(gateway): State<Gateway>) -> Response {
@@ -99,7 +102,7 @@ async fn current(State(gateway): State<Gateway>) -> Response {
 }
 
 async fn readiness(State(gateway): State<Gateway>) -> Response {
-    besu_probe(gateway.relay.nodes.count() > 0)
+    besu_probe(gateway.relay.nodes.can_serve(Instant::now().into_std()))
 }
 
 async fn status(State(gateway): State<Gateway>) -> Response {

@@ -14,6 +14,7 @@
 //! history                                   blocks below the origin, from a node of the old chain
 //! lookups, floor                            errors in place of `null` while history is missing
 //! freshness                                 tells operators and clients when no node is current
+//! certifier, certified                      verifies the certificate of the newest block
 //! relay                                     routing and failover
 //! client, outbox, merging                   requests to one node; concurrent sends, or cheap reads, share one
 //! local                                     calls to the follower in the same process
@@ -30,6 +31,8 @@
 //!   and never `null`.
 //! - No client sees the head go back: each read names the newest head that this gateway has shown,
 //!   and a node answers when it has reached it ([`axolotl_common::head_mark`]).
+//! - No client is answered from below the newest block whose certificate the gateway has verified,
+//!   unless the chain has provably continued without that block.
 //! - Transactions of one account, and reads that depend on them, go to one node. A refusal is
 //!   passed on, unless the gateway's own retry caused it. When an account moves to another node,
 //!   its recent transactions are sent there first.
@@ -46,6 +49,8 @@ mod admission;
 mod batch;
 mod blocks;
 mod call;
+mod certified;
+mod certifier;
 mod client;
 mod config;
 mod dev;

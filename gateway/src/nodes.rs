@@ -3,7 +3,7 @@
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -12,20 +12,21 @@ use std::{
 use alloy_primitives::Address;
 use axolotl_common::{Height, Origin, head_mark::HeadMark, registry_api::HistoryFloor};
 use axolotl_jsonrpc::subscriptions::MAX_LAG;
-use axolotl_service::url_secrets;
+use axolotl_service::{http_client::RenewableClient, url_secrets};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
-use crate::{merging::ReadLanes, outbox::Outbox};
+use crate::{certified::CertifiedHead, merging::ReadLanes, outbox::Outbox};
 
-/// The maximum number of nodes: as many as a chain may have validators, plus as many observers.
-pub(crate) const MAX_NODES: usize = 256;
 /// How many nodes must reach a head for it to be confirmed. A single node may lie.
 const CONFIRMING_NODES: usize = 2;
 /// How long a second node has to confirm a head. Blocks are final, so the other nodes have a block
 /// within a second if the chain runs at all.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the gateway stays ready while no node reports its head. When the first node to get a
+/// block fails, the others have yet to report that block.
+const READINESS_GRACE: Duration = Duration::from_millis(1_500);
 
 /// What identifies a node, and where it may be found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,7 +50,14 @@ pub(crate) struct Node {
     pub(crate) read_lanes: ReadLanes,
     /// Address at which the node answers and has caught up; `None` while it does not.
     callable_address: watch::Sender<Option<Arc<str>>>,
+    /// The connections to this node alone, so that they can be retired when it fails.
+    pub(crate) http: OnceLock<RenewableClient>,
+    /// The newest head that the node has ever shown.
     head: Mutex<HeadMark>,
+    /// The head in the node's last status. It falls if the node has lost its data, or if its address
+    /// now leads to another node.
+    reported_head: Mutex<HeadMark>,
+    genesis_height: AtomicU64,
     /// The height from which the node holds every block, according to its last status.
     oldest_block_height: AtomicU64,
     has_full_history: AtomicBool,
@@ -71,7 +79,10 @@ impl Node {
             outbox: Arc::default(),
             read_lanes: ReadLanes::closed(),
             callable_address: watch::Sender::new(None),
+            http: OnceLock::new(),
             head: Mutex::default(),
+            reported_head: Mutex::default(),
+            genesis_height: AtomicU64::new(0),
             oldest_block_height: AtomicU64::new(0),
             has_full_history: AtomicBool::new(true),
             is_head_doubted: AtomicBool::new(false),
@@ -132,11 +143,30 @@ impl Node {
         self.head().raise_to(head);
     }
 
+    pub(crate) fn reported_head(&self) -> HeadMark {
+        *self.reported_head.lock()
+    }
+
+    /// Records the head in the node's status.
+    pub(crate) fn report_head(&self, head: HeadMark) {
+        *self.reported_head.lock() = head;
+        self.note_head(head);
+    }
+
+    /// Returns whether the node's head says anything about the chain. That of a new node which has
+    /// found no peer does not.
+    fn is_witness(&self) -> bool {
+        let genesis_height = self.genesis_height.load(Ordering::Relaxed);
+        self.is_ready() || self.reported_head().height() > genesis_height
+    }
+
     /// Records the height from which the node holds every block.
     pub(crate) fn set_oldest_height(&self, height: Height, origin: Origin) {
         self.has_full_history
             .store(origin.is_history_complete(height), Ordering::Relaxed);
         self.oldest_block_height.store(height.0, Ordering::Relaxed);
+        self.genesis_height
+            .store(origin.height().0, Ordering::Relaxed);
     }
 
     /// Returns the height from which the node holds every block.
@@ -179,13 +209,15 @@ struct HeadAgreement {
     /// fewer, because the node that is behind may simply be stuck.
     confirmed_head: Option<HeadMark>,
     pending_confirmation: Option<PendingConfirmation>,
+    /// The last review at which a node could answer clients.
+    last_served_at: Option<Instant>,
 }
 
 /// A head that a client was shown, and that other nodes are expected to reach.
 #[derive(Clone, Copy, Debug)]
 struct PendingConfirmation {
     head_shown_to_clients: HeadMark,
-    /// The result of [`common_head`] when the wait started.
+    /// The result of [`Nodes::common_head`] when the wait started.
     initial_common_head: HeadMark,
     /// When the wait started. With two nodes, when the slower node was last seen at
     /// `initial_common_head`.
@@ -196,9 +228,10 @@ struct PendingConfirmation {
 #[derive(Debug, Default)]
 pub(crate) struct Nodes {
     list: RwLock<Arc<[Arc<Node>]>>,
-    /// The newest head that any client was shown.
+    /// The newest head that any client was shown, or may have been shown.
     newest_head_shown_to_clients: watch::Sender<HeadMark>,
     head_agreement: Mutex<HeadAgreement>,
+    certified_head: Mutex<Option<CertifiedHead>>,
     /// The lowest block that the chain is meant to keep, once that is known.
     history_floor: RwLock<Option<HistoryFloor>>,
     /// Spreads reads over nodes that are equally suitable.
@@ -224,7 +257,7 @@ impl Nodes {
             let existing = old_nodes.iter().find(|node| node.endpoints == endpoints);
             existing.cloned().unwrap_or_else(|| Node::new(endpoints))
         };
-        let new_nodes: Arc<[Arc<Node>]> = places.take(MAX_NODES).map(reuse_or_create).collect();
+        let new_nodes: Arc<[Arc<Node>]> = places.map(reuse_or_create).collect();
 
         let is_removed =
             |node: &&Arc<Node>| !new_nodes.iter().any(|other| Arc::ptr_eq(node, other));
@@ -253,7 +286,7 @@ impl Nodes {
 
     /// Records that a node can be called.
     pub(crate) fn found(&self, node: &Node, address: &str, head: HeadMark) {
-        node.note_head(head);
+        node.report_head(head);
         if node.set_address(Some(address.into())) {
             tracing::info!(node = %node.endpoints.name, address = url_secrets::shown(address), height = head.height(), "node is responding");
             self.became_callable_count.send_modify(|count| *count += 1);
@@ -265,10 +298,120 @@ impl Nodes {
         *self.newest_head_shown_to_clients.borrow()
     }
 
+    /// Returns the newest head whose certificate the gateway has verified.
+    pub(crate) fn certified(&self) -> Option<CertifiedHead> {
+        *self.certified_head.lock()
+    }
+
+    /// Makes `head` both the certified head and the shown one, even if that is a step back.
+    pub(crate) fn continue_from(&self, head: CertifiedHead) {
+        *self.certified_head.lock() = Some(head);
+        for node in self.all().iter() {
+            *node.head() = node.reported_head();
+        }
+        *self.head_agreement.lock() = HeadAgreement::default();
+        self.newest_head_shown_to_clients.send_replace(head.mark);
+    }
+
+    /// Takes a head whose certificate `source` has given and the gateway has verified. Returns
+    /// whether it has become the certified head.
+    pub(crate) fn offer_certified(&self, source: &Node, head: CertifiedHead) -> bool {
+        let current = self.certified();
+
+        // A stolen authority key can prove any epoch, and so can a rehearsal on a copy. One node
+        // must not take the gateway away from a chain that runs.
+        let witnesses = self.witnesses();
+        let epoch = head.mark.epoch();
+        let is_in_epoch = |node: &&Arc<Node>| node.reported_head().epoch() >= epoch;
+        let mut ready_nodes = witnesses.iter().filter(|node| node.is_ready());
+        let is_epoch_agreed = current.is_some_and(|current| current.mark.epoch() == epoch)
+            || witnesses.iter().filter(is_in_epoch).count() >= CONFIRMING_NODES
+            || ready_nodes.all(|node| is_in_epoch(&node));
+
+        // Former validators can sign any height of their own epoch.
+        let is_outdated = agreed_head(&witnesses).is_some_and(|agreed| head.is_dropped_by(&agreed));
+        if !is_epoch_agreed || is_outdated {
+            return false;
+        }
+
+        match current {
+            Some(current) if !head.mark.is_newer_than(&current.mark) => {
+                if !current.may_be_abandoned_by(&head) || self.has_node_at_head() {
+                    return false;
+                }
+                self.continue_from(head);
+            }
+            _ => *self.certified_head.lock() = Some(head),
+        }
+
+        source.reported_head.lock().raise_to(head.mark);
+        source.note_head(head.mark);
+        true
+    }
+
+    /// Returns whether a node's proof might replace the certified head.
+    pub(crate) fn may_prove_more(&self, node: &Node) -> bool {
+        let head = node.reported_head();
+        let has_news = self.certified().is_none_or(|certified| {
+            head.height() > certified.mark.height()
+                || certified.is_dropped_by(&head)
+                || !self.has_node_at_head()
+        });
+        node.is_witness() && has_news
+    }
+
+    /// Returns whether a head claims, without proof so far, that the certified block was lost.
+    pub(crate) fn drops_certified_block(&self, head: &HeadMark) -> bool {
+        self.certified()
+            .is_some_and(|certified| certified.is_dropped_by(head))
+    }
+
+    /// Returns whether a node has the blocks that the gateway will not give up.
+    fn is_at_head(&self, node: &Node) -> bool {
+        let head = node.reported_head();
+        let has_certified_block = self
+            .certified()
+            .is_none_or(|certified| certified.is_reached_by(&head));
+        has_certified_block && (node.is_witness() || head.reaches(&self.shown()))
+    }
+
+    fn has_node_at_head(&self) -> bool {
+        self.callable().iter().any(|node| self.is_at_head(node))
+    }
+
+    /// Returns whether a node responds, and has the blocks to answer clients.
+    pub(crate) fn can_serve(&self, now: Instant) -> bool {
+        let last_served_at = self.head_agreement.lock().last_served_at;
+        let has_just_served =
+            last_served_at.is_some_and(|at| now.saturating_duration_since(at) < READINESS_GRACE);
+        self.has_node_at_head() || (has_just_served && self.count() > 0)
+    }
+
+    /// Returns the callable nodes whose heads count towards the common head.
+    fn witnesses(&self) -> Vec<Arc<Node>> {
+        let mut nodes = self.callable();
+        nodes.retain(|node| node.is_witness());
+        nodes
+    }
+
+    /// Returns the head that `witnesses` agree on, or the certified head if they lack it.
+    fn common_head(&self, witnesses: &[Arc<Node>]) -> Option<HeadMark> {
+        let agreed = agreed_head(witnesses)?;
+        let lacked = self
+            .certified()
+            .filter(|certified| !certified.is_reached_by(&agreed));
+        Some(lacked.map_or(agreed, |certified| certified.mark))
+    }
+
     /// Returns whether clients may remember a head that one node reports. The other nodes would
     /// have to reach that head before they answer those clients. A head is not credible if it is
-    /// far ahead of the other nodes, or in an epoch that no second node has reported.
+    /// far ahead of the other nodes, in an epoch that no second node has reported, or lacks the
+    /// certified block.
     pub(crate) fn is_credible(&self, head: &HeadMark) -> bool {
+        if self.drops_certified_block(head) {
+            return false;
+        }
+
         let is_near = |common: HeadMark| {
             head.epoch() <= common.epoch()
                 && head.height() <= common.height().saturating_add(MAX_LAG)
@@ -276,7 +419,8 @@ impl Nodes {
         let confirmed_head = self.head_agreement.lock().confirmed_head;
 
         // Check the current heads too: a second node may have caught up since the last review.
-        confirmed_head.is_none_or(is_near) || common_head(&self.callable()).is_none_or(is_near)
+        confirmed_head.is_none_or(is_near)
+            || self.common_head(&self.witnesses()).is_none_or(is_near)
     }
 
     /// Returns whether an answer that a node gives at this head may be shown to clients.
@@ -290,7 +434,7 @@ impl Nodes {
         self.all().iter().any(|node| {
             // Copied, because `trusts_head` locks the head of every node.
             let head = *node.head();
-            node.is_ready() && self.trusts_head(node, &head)
+            node.is_ready() && self.is_at_head(node) && self.trusts_head(node, &head)
         })
     }
 
@@ -316,13 +460,33 @@ impl Nodes {
     ///
     /// A head that is not confirmed within [`CONFIRMATION_TIMEOUT`] is abandoned, because otherwise
     /// no other node could answer any more. With only two nodes, this also requires that the slower
-    /// node has made progress meanwhile, since that node may simply be stuck.
+    /// node has made progress meanwhile, since that node may simply be stuck. The head
+    /// never falls below the certified one.
     pub(crate) fn review(&self, now: Instant) {
-        let callable = self.callable();
-        let Some(common) = common_head(&callable) else {
+        // Reads demand a certified head only from the next review on, when every node has reported
+        // it. Before that, observers would seem to be behind, and validators would get their reads.
+        if let Some(certified) = self.certified() {
+            self.newest_head_shown_to_clients.send_if_modified(|shown| {
+                let is_behind = !certified.is_reached_by(shown) || *shown == HeadMark::default();
+                if is_behind {
+                    *shown = certified.mark;
+                }
+                is_behind
+            });
+        }
+
+        // A lower head would help no client while no node could answer from it.
+        if !self.has_node_at_head() {
+            self.head_agreement.lock().pending_confirmation = None;
+            return;
+        }
+        self.head_agreement.lock().last_served_at = Some(now);
+
+        let witnesses = self.witnesses();
+        let Some(common) = self.common_head(&witnesses) else {
             return;
         };
-        let can_outvote_one_node = callable.len() > CONFIRMING_NODES;
+        let can_outvote_one_node = witnesses.len() > CONFIRMING_NODES;
 
         // A node is trusted again once its head is confirmed.
         let all = self.all();
@@ -497,7 +661,7 @@ pub(crate) fn sort_by_oldest(nodes: &mut [Arc<Node>], seen: &HeadMark) {
 
 /// Returns the newest head that [`CONFIRMING_NODES`] of `nodes` have reached, or all of them if
 /// there are fewer. Returns `None` without nodes.
-fn common_head(nodes: &[Arc<Node>]) -> Option<HeadMark> {
+fn agreed_head(nodes: &[Arc<Node>]) -> Option<HeadMark> {
     let heads: Vec<HeadMark> = nodes.iter().map(|node| *node.head()).collect();
     let required_count = heads.len().min(CONFIRMING_NODES);
     let is_common = |head: &HeadMark| {
@@ -513,208 +677,6 @@ fn common_head(nodes: &[Arc<Node>]) -> Option<HeadMark> {
 }
 
 #[cfg(test)]
-mod tests {
-    use axolotl_common::Epoch;
-
-    use super::*;
-
-    fn place(name: &str, is_observer: bool) -> NodeEndpoints {
-        NodeEndpoints {
-            name: name.to_owned(),
-            urls: vec![format!("http://{name}")],
-            peer_id: None,
-            is_observer,
-        }
-    }
-
-    fn head(height: u64) -> HeadMark {
-        HeadMark::new(&axolotl_common::Hash([1; 32]), Epoch(0), Height(height))
-    }
-
-    fn four() -> Nodes {
-        let nodes = Nodes::default();
-        let names = ["node1", "node2", "node3", "node4"];
-        nodes.replace_list(names.into_iter().map(|name| place(name, name == "node3")));
-        for node in nodes.all().iter() {
-            nodes.found(node, &node.endpoints.urls[0], head(7));
-        }
-        nodes
-    }
-
-    fn names(nodes: &[Arc<Node>]) -> Vec<&str> {
-        nodes
-            .iter()
-            .map(|node| node.endpoints.name.as_str())
-            .collect()
-    }
-
-    #[test]
-    fn reads_prefer_nodes_that_have_the_requested_head_then_observers_then_the_least_busy() {
-        let nodes = four();
-        assert_eq!(names(&nodes.for_reads(&head(7)))[0], "node3");
-        let all = nodes.all();
-        all[1].note_head(head(8));
-        let order = nodes.for_reads(&head(8));
-        assert_eq!(names(&order)[..2], ["node2", "node3"]);
-        // Among equals the one with the fewest calls.
-        let _calls = [
-            all[0].begin_call(),
-            all[3].begin_call(),
-            all[0].begin_call(),
-        ];
-        assert_eq!(names(&nodes.for_reads(&head(8)))[2..], ["node4", "node1"]);
-        all[1].set_address(None);
-        assert_eq!(nodes.for_reads(&head(8)).len(), 3);
-    }
-
-    #[test]
-    fn a_cut_off_observer_gets_reads_last() {
-        let nodes = four();
-        for node in nodes.all().iter() {
-            node.set_ready(!node.endpoints.is_observer);
-        }
-
-        assert_eq!(names(&nodes.for_reads(&head(7)))[3], "node3");
-    }
-
-    #[test]
-    fn a_ready_node_does_not_count_as_up_to_date_if_no_other_node_confirms_its_head_in_time() {
-        let nodes = four();
-        let all = nodes.all();
-        let start = Instant::now();
-        assert!(!nodes.has_current());
-
-        all[0].set_ready(true);
-        nodes.record_answer_head(&all[0], head(50));
-        nodes.review(start);
-        assert!(nodes.has_current(), "others may still get there");
-
-        nodes.review(start + CONFIRMATION_TIMEOUT);
-        assert!(!nodes.has_current(), "clients are back at block 7");
-
-        all[1].note_head(head(50));
-        nodes.review(start + CONFIRMATION_TIMEOUT);
-        assert!(nodes.has_current());
-
-        all[0].note_head(head(50 + MAX_LAG + 1));
-        assert!(!nodes.has_current(), "too far ahead");
-    }
-
-    #[test]
-    fn lookups_of_old_blocks_prefer_the_nodes_with_the_longest_history() {
-        let nodes = four();
-        let all = nodes.all();
-        for (node, oldest) in all.iter().zip([900, 1, 500, 0]) {
-            node.set_oldest_height(Height(oldest), Origin::ZERO);
-        }
-        for _ in 0..4 {
-            let order = nodes.for_batches(&head(7));
-            assert!(order[0].holds_all() && order[1].holds_all());
-            assert_eq!(names(&order)[2..], ["node3", "node1"], "an observer first");
-        }
-        let mut order = nodes.for_reads(&head(7));
-        sort_by_oldest(&mut order, &head(7));
-        assert_eq!(names(&order), ["node4", "node2", "node3", "node1"]);
-        all[0].note_head(head(8));
-        sort_by_oldest(&mut order, &head(8));
-        assert_eq!(names(&order), ["node1", "node4", "node2", "node3"]);
-        // A successor that has shown the newest head still comes after the nodes with the whole
-        // answer.
-        assert_eq!(
-            names(&nodes.for_histories(&head(8))),
-            ["node4", "node2", "node3", "node1"]
-        );
-        assert!(nodes.for_batches(&head(8))[0].holds_all());
-        all[1].set_ready(true);
-        assert_eq!(names(&nodes.for_pool(&head(8)))[0], "node2");
-    }
-
-    #[test]
-    fn a_head_that_only_one_node_reports_is_refused_or_withdrawn_after_a_timeout() {
-        let nodes = four();
-        let all = nodes.all();
-        let start = Instant::now();
-        let after = |seconds| start + Duration::from_secs(seconds);
-        nodes.review(start);
-        assert!(!nodes.record_answer_head(&all[0], head(7 + MAX_LAG + 1)));
-        assert_eq!(nodes.shown(), HeadMark::default(), "too far ahead");
-
-        let false_epoch = HeadMark::new(&axolotl_common::Hash([1; 32]), Epoch(u64::MAX), Height(8));
-        assert!(!nodes.record_answer_head(&all[0], false_epoch));
-        assert_eq!(
-            nodes.shown(),
-            HeadMark::default(),
-            "no other node has this epoch"
-        );
-
-        let lie = head(50);
-        nodes.record_answer_head(&all[1], head(8));
-        nodes.record_answer_head(&all[0], lie);
-        assert_eq!(nodes.shown(), lie);
-        nodes.review(after(1));
-        nodes.review(after(3));
-        assert_eq!(nodes.shown(), lie, "others may still get there");
-        nodes.review(after(4));
-        assert_eq!(nodes.shown(), head(8));
-        assert!(!nodes.record_answer_head(&all[0], lie));
-        assert!(nodes.record_answer_head(&all[0], head(8)), "it is no newer");
-        nodes.record_answer_head(&all[2], head(9));
-        assert_eq!(nodes.shown(), head(9), "the liar does not count any more");
-
-        // A node that was only the first one counts again when others are there.
-        let epoch = HeadMark::new(&axolotl_common::Hash([1; 32]), Epoch(1), Height(9));
-        all[1].is_head_doubted.store(true, Ordering::Relaxed);
-        all[1].note_head(epoch);
-        all[2].note_head(epoch);
-        nodes.review(after(5));
-        nodes.record_answer_head(&all[1], epoch);
-        assert_eq!(nodes.shown(), epoch);
-    }
-
-    #[test]
-    fn with_two_nodes_the_reported_head_does_not_fall_back_to_that_of_a_stuck_node() {
-        let nodes = four();
-        nodes.replace_list([place("node1", false), place("node2", false)].into_iter());
-        let (all, start) = (nodes.all(), Instant::now());
-        nodes.record_answer_head(&all[0], head(500));
-        for seconds in [0, 10, 20] {
-            nodes.review(start + Duration::from_secs(seconds));
-            assert_eq!(nodes.shown(), head(500));
-        }
-        all[1].note_head(head(8));
-        nodes.review(start + Duration::from_secs(21));
-        assert_eq!(nodes.shown(), head(500), "it may catch up now");
-        nodes.review(start + Duration::from_secs(23));
-        assert_eq!(nodes.shown(), head(8), "it goes on, and does not get there");
-    }
-
-    #[test]
-    fn an_account_is_routed_to_the_same_node_while_that_node_is_available() {
-        let nodes = four();
-        let accounts: Vec<Address> = (0..200).map(Address::repeat_byte).collect();
-        let first = |account: &Address| nodes.for_account(account)[0].endpoints.name.clone();
-        let before: Vec<String> = accounts.iter().map(first).collect();
-        assert!(!before.contains(&"node3".to_owned()), "observers come last");
-        for name in ["node1", "node2", "node4"] {
-            assert!(before.iter().any(|first| first == name), "{name} has none");
-        }
-        nodes.all()[1].set_address(None);
-        for (account, before) in accounts.iter().zip(&before) {
-            let moved = first(account) != *before;
-            assert_eq!(moved, before == "node2", "{account}: {before}");
-        }
-        // The others can be called, and have just started.
-        nodes.all()[3].set_ready(true);
-        assert!(accounts.iter().all(|account| first(account) == "node4"));
-    }
-
-    #[test]
-    fn a_new_node_list_keeps_the_state_of_unchanged_nodes() {
-        let nodes = four();
-        let (first, last) = (nodes.all()[0].clone(), nodes.all()[3].clone());
-        let gone = nodes.replace_list([place("node1", false), place("node5", false)].into_iter());
-        assert!(Arc::ptr_eq(&first, &nodes.all()[0]));
-        assert!(gone.len() == 3 && Arc::ptr_eq(&last, &gone[2]));
-        assert_eq!(names(&nodes.for_reads(&head(7))), ["node1"]);
-    }
-}
+mod simulation;
+#[cfg(test)]
+mod tests;

@@ -9,7 +9,7 @@ use std::{
 use axolotl_common::{Hash, json};
 use serde::{Deserialize, Serialize};
 
-use crate::{floor::KnownFloor, nodes::NodeEndpoints};
+use crate::{certified::CertifiedHead, floor::KnownFloor, nodes::NodeEndpoints};
 
 const FILE_NAME: &str = "gateway.json";
 
@@ -21,6 +21,9 @@ pub(crate) struct Pin {
     /// Absent in releases up to 0.6, which ignore it.
     #[serde(rename = "floor", default)]
     pub(crate) history_floor: KnownFloor,
+    /// Absent in releases up to 0.7, which ignore it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) certified_head: Option<CertifiedHead>,
 }
 
 /// A pin that exists but cannot be read. Starting without it could move clients to another chain.

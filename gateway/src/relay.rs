@@ -255,19 +255,25 @@ impl Relay {
                         }
                     }
                     Ok(reply) => {
-                        let may_show = reply
-                            .head_when_answered
-                            .is_none_or(|head| self.nodes.record_answer_head(&node, head));
+                        let head = reply.head_when_answered;
+                        let is_below_certified =
+                            head.is_some_and(|head| self.nodes.drops_certified_block(&head));
+                        let may_show =
+                            head.is_none_or(|head| self.nodes.record_answer_head(&node, head));
                         let must_not_repeat =
                             matches!(route, NodeSelection::Once | NodeSelection::Send { .. });
-                        if may_show || must_not_repeat {
+                        if (may_show && !is_below_certified) || must_not_repeat {
                             return RelayOutcome {
                                 reply,
                                 answering_node: Some(node),
                                 earlier_attempt_may_have_arrived: may_have_arrived,
                             };
                         }
-                        untrusted_answer = Some((reply, node));
+
+                        // Without the certified block, the answer is not even a fallback.
+                        if !is_below_certified {
+                            untrusted_answer = Some((reply, node));
+                        }
                     }
                     Err(silence) => {
                         tracing::debug!(node = %node.endpoints.name, %silence, "a call was not answered");

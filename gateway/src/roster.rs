@@ -2,16 +2,50 @@
 //!
 //! A registry that lost its data lists no nodes, or those of a new chain; one restored from an old
 //! backup lists nodes that are gone. Meanwhile the chain runs on, and clients must stay with it.
+//!
+//! The list also has every node that was drained or has failed, until its record is removed. Such
+//! nodes never displace one that runs.
 
 use axolotl_common::{
     Hash,
-    registry_api::{NodeList, Role},
+    registry_api::{NodeList, NodeRoute, Role},
 };
 
-use crate::{
-    nodes::{MAX_NODES, NodeEndpoints},
-    warnings::GatewayWarning,
-};
+use crate::{nodes::NodeEndpoints, warnings::GatewayWarning};
+
+/// The most nodes that are taken from a registry: as many as a chain may have validators, plus as
+/// many observers. If healthy nodes are left out, the gateway warns.
+const MAX_NODES: usize = 256;
+/// The most nodes that are probed although they have failed or are gone. They may return while
+/// the registry is down too, and those that ran last are the likeliest to.
+const MAX_DOWN_NODES: usize = 32;
+
+/// How likely a node is to serve clients, the likeliest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Prospect {
+    /// It answers the gateway, or the registry finds it healthy.
+    Serving,
+    /// It is starting, syncing or draining, or the registry does not say why it is unhealthy.
+    Uncertain,
+    /// It has failed, which may only mean that it is cut off from the registry.
+    Failed,
+    /// It was stopped, or the registry no longer lists it.
+    Gone,
+}
+
+impl Prospect {
+    fn of(node: &NodeRoute) -> Self {
+        if node.is_healthy {
+            Self::Serving
+        } else if node.has_failed {
+            Self::Failed
+        } else if node.is_stopped {
+            Self::Gone
+        } else {
+            Self::Uncertain
+        }
+    }
+}
 
 /// Updates `known_nodes` from the registry's status. Returns a warning if its list seems wrong.
 pub(crate) fn update(
@@ -30,47 +64,71 @@ pub(crate) fn update(
         _ => {}
     }
 
-    let mut earlier_nodes = std::mem::replace(known_nodes, approved(status));
-    if known_nodes.iter().any(&is_callable) {
-        return None;
+    let earlier_nodes = std::mem::take(known_nodes);
+    let mut candidates: Vec<_> = approved(status).collect();
+    let mut warning = None;
+
+    // If no listed node responds, keep the earlier nodes too, except those that the registry knows.
+    // What it says about a node applies at once, so that a revoked node gets no calls.
+    if !candidates
+        .iter()
+        .any(|(_, endpoints)| is_callable(endpoints))
+    {
+        let is_unlisted = |endpoints: &&NodeEndpoints| {
+            let mut listed = status.nodes.values();
+            listed.all(|node| endpoints.peer_id.as_ref() != Some(&node.peer_id))
+        };
+        for endpoints in earlier_nodes.iter().filter(is_unlisted) {
+            if is_callable(endpoints) {
+                warning = Some(GatewayWarning::RegistryStale);
+            }
+            candidates.push((Prospect::Gone, endpoints.clone()));
+        }
     }
 
-    // No listed node responds, so keep the earlier nodes too, except those that the registry knows.
-    // What it says about a node applies at once, so that a revoked node gets no calls.
-    earlier_nodes.retain(|endpoints| {
-        status
-            .nodes
-            .values()
-            .all(|node| endpoints.peer_id.as_ref() != Some(&node.peer_id))
-    });
-    let warning = earlier_nodes
-        .iter()
-        .any(is_callable)
-        .then_some(GatewayWarning::RegistryStale);
+    for (prospect, endpoints) in &mut candidates {
+        if is_callable(endpoints) {
+            *prospect = Prospect::Serving;
+        }
+    }
 
-    known_nodes.extend(earlier_nodes);
-    known_nodes.truncate(MAX_NODES);
-    warning
+    // Equals keep their earlier order, so a node that has just gone down precedes those that went
+    // down before it.
+    candidates.sort_by_cached_key(|(prospect, endpoints)| {
+        let position = earlier_nodes.iter().position(|known| known == endpoints);
+        (*prospect, position.unwrap_or(usize::MAX))
+    });
+    let count_up_to = |worst| candidates.partition_point(|(prospect, _)| *prospect <= worst);
+    let left_out = count_up_to(Prospect::Serving).saturating_sub(MAX_NODES);
+    let kept_count = MAX_NODES.min(count_up_to(Prospect::Uncertain) + MAX_DOWN_NODES);
+
+    let kept = candidates.into_iter().take(kept_count);
+    known_nodes.extend(kept.map(|(_, endpoints)| endpoints));
+    warning.or((left_out > 0).then_some(GatewayWarning::NodeListCut {
+        left_out,
+        max: MAX_NODES,
+    }))
 }
 
 /// Returns only the approved nodes. Otherwise anybody with the join token could register an
 /// address, collect the nodes' token there and forge answers.
-fn approved(status: &NodeList) -> Vec<NodeEndpoints> {
+fn approved(status: &NodeList) -> impl Iterator<Item = (Prospect, NodeEndpoints)> {
     let approved_nodes = status
         .nodes
         .values()
         .filter(|node| node.is_approved_for_traffic && !node.rpc_url.is_empty());
-    let endpoints = approved_nodes.map(|node| {
+    approved_nodes.map(|node| {
         let mut urls = vec![node.rpc_url.clone()];
         // The public URL serves a gateway that is outside of the nodes' own network.
         urls.extend(node.public_rpc_url.clone());
         urls.dedup();
-        NodeEndpoints {
+
+        let endpoints = NodeEndpoints {
             name: node.id.to_string(),
             urls,
             peer_id: Some(node.peer_id.clone()),
             is_observer: node.role == Role::Observer,
-        }
-    });
-    endpoints.take(MAX_NODES).collect()
+        };
+        (Prospect::of(node), endpoints)
+    })
 }

@@ -1,6 +1,7 @@
 //! The gateway before nodes that fail on purpose.
 
 mod batches;
+mod certified;
 mod explorer;
 mod feeds;
 mod finality;
@@ -14,6 +15,7 @@ mod one_node;
 mod proxies;
 mod receipts;
 mod registry;
+pub(crate) mod timeline;
 mod websocket;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -42,6 +44,7 @@ use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::sync::CancellationToken;
 
+use self::timeline::Timeline;
 use crate::{
     GatewayArgs, GatewayConfig, call::TransactionIdentity, gateway::Gateway, http,
     watch::GatewayMonitor,
@@ -56,6 +59,8 @@ const TIME: Duration = Duration::from_secs(30);
 struct Chain {
     /// The byte that its genesis hash consists of.
     genesis: u8,
+    /// Its signed past, which replaces `genesis`. Without one it proves no head, as in release 0.7.
+    timeline: Option<Timeline>,
     epoch: u64,
     height: u64,
     pool: Vec<B256>,
@@ -104,6 +109,22 @@ struct Chain {
     drop_reason: Option<&'static str>,
     /// Times that it was asked why a transaction waits.
     wait_reads: usize,
+}
+
+impl Chain {
+    fn genesis_hash(&self) -> Hash {
+        let timeline = self.timeline.as_ref();
+        timeline.map_or(Hash([self.genesis; 32]), Timeline::genesis_hash)
+    }
+
+    /// Answers the request for a proof of its head.
+    fn prove_head(&self, query: &Value) -> Value {
+        let query = serde_json::from_value(query.clone()).unwrap();
+        match &self.timeline {
+            Some(timeline) => json!({ "result": timeline.proof(query, self.height) }),
+            None => json!({ "error": { "code": -32602, "message": "invalid argument 0" } }),
+        }
+    }
 }
 
 /// A node that answers what the gateway asks.
@@ -173,6 +194,9 @@ async fn answer_body(
     headers: HeaderMap,
     Json(body): Json<Value>,
 ) -> Response {
+    if body["method"] == "axolotl_status" && body["params"][0].is_object() {
+        return Json(chain.lock().prove_head(&body["params"][0])).into_response();
+    }
     if body["method"] == "axolotl_status" && chain.lock().ignored_probes.is_some() {
         *chain.lock().ignored_probes.as_mut().unwrap() += 1;
         return std::future::pending().await;
@@ -208,7 +232,7 @@ fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
     let shown = headers.get("authorization");
     chain.token = shown.and_then(|shown| Some(shown.to_str().ok()?.to_owned()));
     let mark = HeadMark::new(
-        &Hash([chain.genesis; 32]),
+        &chain.genesis_hash(),
         Epoch(chain.epoch),
         Height(chain.height),
     );
@@ -225,7 +249,7 @@ fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
     let mut error = Value::Null;
     let result = match method {
         "axolotl_status" => json!({
-            "peer_id": "any", "chain_id": 7777, "genesis_hash": Hash([chain.genesis; 32]),
+            "peer_id": "any", "chain_id": 7777, "genesis_hash": chain.genesis_hash(),
             "height": chain.height, "epoch": chain.epoch, "syncing": false,
             "oldest_block": chain.oldest, "ready": !chain.is_alone,
         }),

@@ -48,6 +48,14 @@ pub(crate) enum GatewayWarning {
     )]
     NoCurrentNode,
     #[error(
+        "no node that responds has block {height}, which is final, so calls are refused. Start the nodes that have it, or restore the chain. To serve an older copy on purpose, stop the gateway, delete gateway.json in its GATEWAY_DATA_DIR and start it"
+    )]
+    HeadUnreachable { height: u64 },
+    #[error(
+        "{left_out} healthy nodes get no calls, because a gateway uses at most {max} of the registry's nodes; remove nodes, or replace observers with followers"
+    )]
+    NodeListCut { left_out: usize, max: usize },
+    #[error(
         "GATEWAY_DATA_DIR cannot be written: {0}; a restart would lose the genesis hash or node list. Make the directory writable"
     )]
     PinNotSaved(io::ErrorKind),
@@ -102,6 +110,7 @@ impl GatewayWarning {
             Self::RegistryUnreachable { .. }
             | Self::NodeUnreachable { .. }
             | Self::NoCurrentNode
+            | Self::HeadUnreachable { .. }
             | Self::History(_) => RESTART_GRACE,
             _ => Duration::ZERO,
         }
@@ -116,6 +125,8 @@ impl GatewayWarning {
             Self::RegistryStale => "registry_stale",
             Self::NodeOfOtherChain { .. } => "node_of_other_chain",
             Self::NoCurrentNode => "no_current_node",
+            Self::HeadUnreachable { .. } => "head_unreachable",
+            Self::NodeListCut { .. } => "node_list_cut",
             Self::PinNotSaved(_) => "pin_not_saved",
             Self::CertificateExpiring(_) => "certificate_expiring",
             Self::CertificateExpired(_) => "certificate_expired",

@@ -11,8 +11,11 @@ use axolotl_common::Hash;
 use axolotl_service::{registry_urls::RegistryUrls, tls::CertificateExpiry, url_secrets};
 use futures::future::{OptionFuture, join, join_all};
 use tokio::{sync::Notify, task::spawn_blocking, time::sleep};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
+    certified::CertifiedHead,
+    certifier::Certifier,
     client::{CachedList, NodeProbeResult, STATUS_TIMEOUT},
     config::GatewayConfig,
     feed::ServerFeed,
@@ -35,6 +38,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// After this time without a node, polling returns to [`POLL_INTERVAL`].
 const FAST_POLL_TIMEOUT: Duration = Duration::from_secs(30);
+/// While the chain runs, its certified head is saved this often, and not with each block.
+const HEAD_SAVE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The gateway's background task.
 pub(crate) struct GatewayMonitor {
@@ -54,6 +59,8 @@ pub(crate) struct GatewayMonitor {
     registry_feed: Option<ServerFeed>,
     feed_end_signal: Arc<Notify>,
     saved_chain_pin: Option<Pin>,
+    /// `None` until this process has saved the pin.
+    pin_saved_at: Option<Instant>,
     /// The nodes that the registry considers unhealthy. The registry reports them, so the gateway
     /// does not warn that they are unreachable.
     unhealthy_node_names: Vec<String>,
@@ -104,6 +111,10 @@ impl GatewayMonitor {
         }
         gateway.relay.nodes.set_floor(floor.get());
 
+        if let Some(head) = saved.as_ref().and_then(|pin| pin.certified_head) {
+            gateway.relay.nodes.continue_from(head);
+        }
+
         Self {
             gateway,
             registry_urls: config.registry_urls.clone(),
@@ -118,6 +129,7 @@ impl GatewayMonitor {
             registry_feed: None,
             feed_end_signal: Arc::default(),
             saved_chain_pin: saved,
+            pin_saved_at: None,
             unhealthy_node_names: Vec::new(),
             warning_log: WarningLog::new(),
         }
@@ -130,6 +142,12 @@ impl GatewayMonitor {
         let history_warnings =
             history.map(|history| monitor::spawn(history, self.gateway.relay.clone()));
         let mut awaits_node_since = Some(Instant::now());
+
+        // A node that is slow with its proof must not delay the probes.
+        let certification_due = Arc::<Notify>::default();
+        let certifier = Certifier::new(self.gateway.relay.clone());
+        let _certifying =
+            AbortOnDropHandle::new(tokio::spawn(certifier.run(Arc::clone(&certification_due))));
 
         loop {
             let poll_started_at = Instant::now();
@@ -151,10 +169,12 @@ impl GatewayMonitor {
                 self.lacks_current_node()
                     .then_some(GatewayWarning::NoCurrentNode),
             );
+            warnings.extend(self.unreachable_head());
             self.report(warnings);
 
             let nodes = &self.gateway.relay.nodes;
             nodes.review(Instant::now());
+            certification_due.notify_one();
 
             let is_starting = !nodes.all().iter().any(|node| node.was_ready());
             let awaits_node = nodes.count() == 0 || is_starting;
@@ -168,10 +188,14 @@ impl GatewayMonitor {
             };
             tokio::select! {
                 biased;
-                () = self.gateway.shutdown.cancelled() => return,
+                () = self.gateway.shutdown.cancelled() => break,
                 () = self.feed_end_signal.notified() => {}
                 () = sleep(pause) => {}
             }
+        }
+
+        if let Err(warning) = self.save_pin().await {
+            tracing::warn!(code = warning.code(), "{warning}");
         }
     }
 
@@ -271,6 +295,16 @@ impl GatewayMonitor {
         !awaits_start && !nodes.has_current()
     }
 
+    /// Returns a warning if nodes respond, but all of them lack the gateway's head.
+    fn unreachable_head(&self) -> Option<GatewayWarning> {
+        let nodes = &self.gateway.relay.nodes;
+        let is_unreachable = nodes.count() > 0 && !nodes.can_serve(Instant::now());
+        let head = nodes.certified().map_or(nodes.shown(), |head| head.mark);
+        is_unreachable.then_some(GatewayWarning::HeadUnreachable {
+            height: head.height(),
+        })
+    }
+
     /// Opens the registry's feed once the cached list belongs to the pinned chain. A list from
     /// before the genesis is always polled, because it must never be out of date.
     fn open_registry_feed(&mut self, pinned: Option<Hash>) {
@@ -340,14 +374,41 @@ impl GatewayMonitor {
             genesis_hash,
             nodes: self.registry_nodes.clone(),
             history_floor: self.history_floor.clone(),
+            certified_head: self.head_to_save(),
         };
         if self.saved_chain_pin.as_ref() != Some(&pin) {
             let saved = spawn_blocking(move || pin.save(&directory).map(|()| pin)).await;
             let saved = saved.unwrap_or_else(|error| Err(error.into()));
             self.saved_chain_pin =
                 Some(saved.map_err(|error| GatewayWarning::PinNotSaved(error.kind()))?);
+            self.pin_saved_at = Some(Instant::now());
         }
         Ok(())
+    }
+
+    /// Returns the certified head for the pin: the saved one while a newer one can wait.
+    fn head_to_save(&self) -> Option<CertifiedHead> {
+        let nodes = &self.gateway.relay.nodes;
+        let saved = self
+            .saved_chain_pin
+            .as_ref()
+            .and_then(|pin| pin.certified_head);
+        let current = nodes.certified();
+
+        let is_same_branch = saved.zip(current).is_some_and(|(saved, current)| {
+            current.mark.extends(&saved.mark) && current.last_restart == saved.last_restart
+        });
+        let is_recent = self
+            .pin_saved_at
+            .is_some_and(|at| at.elapsed() < HEAD_SAVE_INTERVAL);
+
+        // In an outage the gateway may be restarted too, and no node could remind it of the head.
+        let is_undisturbed = nodes.has_current() && !self.gateway.shutdown.is_cancelled();
+        if is_same_branch && is_recent && is_undisturbed {
+            saved
+        } else {
+            current
+        }
     }
 
     fn report(&mut self, found: Vec<GatewayWarning>) {

@@ -23,7 +23,9 @@ use std::{
 };
 
 use axolotl_registry_core::kernel::failover::Revision;
-use axolotl_service::http_client::{self, ClientIdentity, ServerTlsFault, TlsTrust};
+use axolotl_service::http_client::{
+    self, ClientIdentity, RenewableClient, ServerTlsFault, TlsTrust,
+};
 use reqwest::{StatusCode, redirect};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -178,7 +180,7 @@ pub(crate) struct TransactionResult {
 #[derive(Clone, Debug)]
 pub struct Etcd {
     address: Arc<EtcdAddress>,
-    http: reqwest::Client,
+    http: RenewableClient,
     /// The index of the endpoint that last answered, which the next call tries first.
     preferred_endpoint_index: Arc<AtomicUsize>,
 }
@@ -192,13 +194,19 @@ impl fmt::Display for Etcd {
 impl Etcd {
     /// Returns a client; it connects with the first call.
     pub fn new(settings: &EtcdSettings) -> reqwest::Result<Self> {
-        let http = http_client::identified(settings.trusted_cas.clone(), settings.identity.clone())
-            .connect_timeout(CALL_TIMEOUT)
-            .redirect(redirect::Policy::none())
-            .no_proxy();
+        let trust = settings.trusted_cas.clone();
+        let identity = settings.identity.clone();
+        let build = move || {
+            http_client::identified(trust.clone(), identity.clone())
+                .connect_timeout(CALL_TIMEOUT)
+                .redirect(redirect::Policy::none())
+                .no_proxy()
+                .build()
+        };
+
         Ok(Self {
             address: Arc::new(settings.address.clone()),
-            http: http.build()?,
+            http: RenewableClient::new(build)?,
             preferred_endpoint_index: Arc::default(),
         })
     }
@@ -348,8 +356,8 @@ impl Etcd {
         request: &Value,
         timeout: Duration,
     ) -> Result<T, EndpointError> {
-        let post = self.http.post(format!("{url}/v3/{method}"));
-        let response = post.json(request).timeout(timeout).send().await?;
+        let post = self.http.current().post(format!("{url}/v3/{method}"));
+        let response = self.http.send(post.json(request).timeout(timeout)).await?;
         let status = response.status();
         let body = response.bytes().await?;
 

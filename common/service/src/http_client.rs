@@ -4,6 +4,7 @@
 //! certificates that a container image with a single program does not have. The system's CA
 //! certificates are read lazily, when the first server presents its certificate.
 
+mod renewable;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +31,7 @@ use rustls::{
 };
 use sha2::{Digest, Sha256};
 
+pub use self::renewable::RenewableClient;
 use crate::{
     dns,
     pem::CertificateBundle,

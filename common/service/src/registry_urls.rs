@@ -16,7 +16,7 @@ use tokio::{sync::watch, time::timeout};
 
 use crate::{
     dns::{self, DnsLookupError},
-    http_client::{read_body, root_cause},
+    http_client::{RenewableClient, read_body, root_cause},
     url_secrets::{self, RedactedUrl},
     user_file::value,
 };
@@ -184,8 +184,9 @@ impl RegistryUrls {
         &self.urls[*self.current_index.borrow()]
     }
 
-    /// Sends the request that `request` builds for a URL. Returns the URL that responded, and its
-    /// response as soon as the headers have arrived. `limit` is the timeout of each attempt.
+    /// Sends the request that `request` builds with `http` for a URL. Returns the URL that
+    /// responded, and its response as soon as the headers have arrived. `limit` is the timeout of
+    /// each attempt.
     ///
     /// If only one attempt is made, its response is returned whatever the status.
     ///
@@ -193,6 +194,7 @@ impl RegistryUrls {
     /// When no replica served the request.
     pub async fn send(
         &self,
+        http: &RenewableClient,
         retry: ReplicaRetryPolicy,
         limit: Duration,
         mut request: impl FnMut(&str) -> RequestBuilder,
@@ -203,7 +205,7 @@ impl RegistryUrls {
 
         for index in (first_index..url_count).chain(0..first_index) {
             let url = &self.urls[index];
-            let outcome = match timeout(limit, request(url.reveal()).send()).await {
+            let outcome = match timeout(limit, http.send(request(url.reveal()))).await {
                 Ok(outcome) => outcome.map_err(RegistrySendError::Http),
                 Err(_) => Err(dns::pending_lookup_error(url.reveal())
                     .map_or(RegistrySendError::Late, RegistrySendError::Dns)),

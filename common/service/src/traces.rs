@@ -17,6 +17,8 @@ use reqwest::{StatusCode, Url, header::CONTENT_TYPE};
 use serde_json::{Value, json};
 use tokio::{sync::watch, time::MissedTickBehavior};
 
+use crate::http_client::{RenewableClient, builder};
+
 /// Interval at which spans are sent.
 const EXPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The most spans in one request, which makes 200 kB of JSON.
@@ -49,7 +51,7 @@ pub fn endpoint(text: &str) -> Result<Url, &'static str> {
 /// Sends the spans of a process.
 #[derive(Debug)]
 pub struct SpanExporter<L> {
-    http: reqwest::Client,
+    http: RenewableClient,
     traces_url: String,
     span_collector: SpanCollector,
     service_name: &'static str,
@@ -68,10 +70,7 @@ impl<L: Display> SpanExporter<L> {
         service: &'static str,
         label: watch::Receiver<L>,
     ) -> reqwest::Result<Self> {
-        let http = crate::http_client::builder()
-            .timeout(REQUEST_TIMEOUT)
-            .no_proxy()
-            .build()?;
+        let http = RenewableClient::new(|| builder().timeout(REQUEST_TIMEOUT).no_proxy().build())?;
         let base = endpoint.as_str().trim_end_matches('/');
 
         Ok(Self {
@@ -127,11 +126,12 @@ impl<L: Display> SpanExporter<L> {
         let body = export_request(self.service_name, &label, batch).to_string();
         let request = self
             .http
+            .current()
             .post(&self.traces_url)
             .header(CONTENT_TYPE, "application/json")
             .body(body);
 
-        match request.send().await?.status() {
+        match self.http.send(request).await?.status() {
             status if status.is_success() => Ok(()),
             status => Err(SpanExportError::Status(status)),
         }

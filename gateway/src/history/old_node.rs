@@ -12,7 +12,7 @@ use std::{
 use alloy_primitives::{B256, U64};
 use axolotl_jsonrpc::source::EventError;
 use axolotl_service::{
-    http_client::{self, TlsTrust},
+    http_client::{self, RenewableClient, TlsTrust},
     outbound::{OutboundRoute, ProxySettings},
     url_secrets::UrlSecrets,
 };
@@ -68,7 +68,7 @@ struct Inclusion {
 #[derive(Clone)]
 pub struct OldEndpoint {
     /// A client that trusts the server's certificate.
-    pub http: reqwest::Client,
+    pub http: RenewableClient,
     /// The server's JSON-RPC address. It is never shown.
     pub url: String,
     /// The credentials, unless they are in the URL.
@@ -130,11 +130,15 @@ impl OldEndpoint {
             }
             fixed => fixed.with_system(),
         };
-        let http = outbound
-            .apply(http_client::trusting(trust))?
-            .redirect(Policy::none())
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .build()?;
+        let proxy = outbound.clone();
+        let http = RenewableClient::new(move || {
+            proxy
+                .apply(http_client::trusting(trust.clone()))?
+                .redirect(Policy::none())
+                .pool_idle_timeout(IDLE_TIMEOUT)
+                .build()
+        })?;
+
         let route = outbound.route(url);
         Ok(Self {
             http,
@@ -234,13 +238,15 @@ impl OldNode {
     ) -> Result<Result<RawResult, Refused>, HistoryFault> {
         let mut post = endpoint
             .http
+            .current()
             .post(&endpoint.url)
             .header(CONTENT_TYPE, "application/json");
         if let Some(authorization) = &endpoint.authorization {
             post = post.header(AUTHORIZATION, authorization);
         }
 
-        let response = post.body(request("1", method, params)).send().await;
+        let post = post.body(request("1", method, params));
+        let response = endpoint.http.send(post).await;
         let response = response.map_err(|error| HistoryFault::Unreachable {
             cause: endpoint.proxy_route.failure(&error.without_url()),
         })?;

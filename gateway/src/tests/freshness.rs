@@ -2,7 +2,7 @@
 
 use super::*;
 
-async fn probe(client: &Client, path: &str) -> StatusCode {
+pub(super) async fn probe(client: &Client, path: &str) -> StatusCode {
     let response = client.http.get(format!("{}{path}", client.url)).send();
     response.await.unwrap().status()
 }

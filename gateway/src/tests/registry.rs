@@ -4,6 +4,7 @@ use axolotl_service::registry_urls::RegistryUrls;
 use axum::routing::get;
 
 use super::*;
+use crate::warnings::GatewayWarning;
 
 /// Returns a node as the registry lists it.
 pub(super) fn listed(id: &str, node: &Node, approved: bool) -> Value {
@@ -99,6 +100,86 @@ async fn a_known_node_is_dropped_if_revoked_or_once_a_node_in_the_registrys_new_
         assert_eq!(names.join(" "), expected);
         assert_eq!(found.map(|warning| warning.code()), warning);
     }
+}
+
+/// Returns the list of a registry with `count` nodes, which `change` adjusts by their numbers.
+fn long_list(node: &Node, count: usize, change: impl Fn(usize, &mut Value)) -> Value {
+    let entry = |number| {
+        let id = format!("node{number}");
+        let mut entry = listed(&id, node, true);
+        entry["peer_id"] = json!(id);
+        change(number, &mut entry);
+        (id, entry)
+    };
+    status(Value::Object((1..=count).map(entry).collect()))
+}
+
+#[tokio::test]
+async fn hundreds_of_nodes_that_are_down_displace_no_running_node() {
+    // Release 0.7 lists only that a node is not healthy.
+    for reason in [Some("stopped"), Some("failed"), None] {
+        let node = Node::start(5);
+        let list = long_list(&node, 999, |number, entry| {
+            if number == 999 {
+                entry["peer_id"] = json!("any");
+                return;
+            }
+            entry["is_healthy"] = json!(false);
+            entry["rpc_url"] = json!("no address");
+            if let Some(reason) = reason {
+                entry[reason] = json!(true);
+            }
+        });
+        let (registry, _, _) = serve(Router::new().route("/status", get(async move || Json(list))));
+        let client = Client::with(&[], |args| {
+            args.registry_urls = format!("http://{registry}").parse().ok();
+        })
+        .await;
+
+        assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x5");
+        let warnings = client.gateway.warnings.borrow().clone();
+        assert_eq!(warnings, [], "{reason:?}");
+    }
+}
+
+#[tokio::test]
+async fn of_the_nodes_that_are_down_only_the_last_to_run_stay_known() {
+    let node = Node::start(5);
+    let mut known = Vec::new();
+
+    // Each node is drained in turn, and its successor is still syncing.
+    for newest in (1..=400).step_by(3) {
+        let list = long_list(&node, newest, |number, entry| {
+            entry["is_healthy"] = json!(false);
+            entry["stopped"] = json!(number + 3 <= newest);
+        });
+        let list = serde_json::from_value(list).unwrap();
+        assert_eq!(
+            crate::roster::update(&mut known, None, &list, |_| false),
+            None
+        );
+    }
+
+    let is_known = |number| {
+        known
+            .iter()
+            .any(|node| node.name == format!("node{number}"))
+    };
+    assert!((370..=400).all(is_known), "{known:?}");
+    assert_eq!(known.len(), 35);
+}
+
+#[tokio::test]
+async fn a_list_with_too_many_healthy_nodes_is_cut_with_a_warning() {
+    let list = long_list(&Node::start(5), 300, |_, _| {});
+    let list = serde_json::from_value(list).unwrap();
+    let mut known = Vec::new();
+
+    let warning = crate::roster::update(&mut known, None, &list, |_| true);
+
+    let (left_out, max) = (44, 256);
+    assert_eq!(warning, Some(GatewayWarning::NodeListCut { left_out, max }));
+    assert_eq!(known.len(), max);
 }
 
 #[tokio::test]

@@ -22,7 +22,7 @@ impl Socket {
     }
 
     /// The next message; on a closed connection the code and the reason.
-    async fn next(&mut self) -> Result<Value, (CloseCode, String)> {
+    pub(super) async fn next(&mut self) -> Result<Value, (CloseCode, String)> {
         loop {
             let next = timeout(SOON, self.0.next()).await;
             match next.expect("a message in time").expect("a message") {
@@ -50,14 +50,14 @@ impl Socket {
         answer
     }
 
-    async fn subscribe(&mut self, params: Value) -> Value {
+    pub(super) async fn subscribe(&mut self, params: Value) -> Value {
         let answer = self.call("eth_subscribe", params).await;
         assert!(answer["result"].is_string(), "{answer}");
         answer["result"].clone()
     }
 
     /// What the next notification of this subscription reports.
-    async fn notified(&mut self, id: &Value) -> Value {
+    pub(super) async fn notified(&mut self, id: &Value) -> Value {
         let message = self.next().await.unwrap();
         assert_eq!(&message["params"]["subscription"], id, "{message}");
         message["params"]["result"].clone()

@@ -12,7 +12,7 @@ use axolotl_network::{
 use axolotl_rpc::followers::protocol::{self, METHOD, SyncRequest};
 use axolotl_service::{
     basic_auth,
-    http_client::{self, read_body_counting},
+    http_client::{self, RenewableClient, read_body_counting},
     outbound::OutboundRoute,
     rpc_access::TokenFile,
     url_secrets::{self, RedactedUrl, UrlSecrets},
@@ -77,7 +77,7 @@ pub(super) struct RequestLimits {
 
 /// The HTTP client for one upstream.
 pub(super) struct UpstreamClient {
-    http: reqwest::Client,
+    http: RenewableClient,
     /// The configured URL, without its credentials.
     url: String,
     credentials: Option<HeaderValue>,
@@ -102,26 +102,29 @@ pub(super) fn call(id: usize, method: &str, params: &Value) -> Value {
 }
 
 impl UpstreamClient {
-    /// Creates an endpoint for each configured upstream. They share one HTTP client.
+    /// Creates an endpoint for each configured upstream.
     pub(super) fn all(
         settings: &FollowSettings,
         follower_peer_id: &str,
     ) -> reqwest::Result<Vec<Self>> {
-        let http = settings
-            .proxy_settings
-            .apply(http_client::trusting(settings.tls_trust.clone()))?
-            .redirect(Policy::none())
-            .tcp_nodelay(true)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .build()?;
+        let proxy = settings.proxy_settings.clone();
+        let trust = settings.tls_trust.clone();
+        let http = RenewableClient::new(move || {
+            proxy
+                .apply(http_client::trusting(trust.clone()))?
+                .redirect(Policy::none())
+                .tcp_nodelay(true)
+                .connect_timeout(CONNECT_TIMEOUT)
+                .pool_idle_timeout(IDLE_TIMEOUT)
+                .build()
+        })?;
 
         let endpoint = |upstream: &RedactedUrl| {
             let configured_url = upstream.reveal_parts();
             let (url, credentials) = basic_auth::split(configured_url.as_str());
             let route = settings.proxy_settings.route(configured_url);
             Self {
-                http: http.clone(),
+                http: http.with_own_connections(),
                 url,
                 credentials,
                 token_file: settings.token_file.clone(),
@@ -138,6 +141,11 @@ impl UpstreamClient {
     /// that a state sync can resume after a restart.
     pub(super) fn key(&self) -> PublicKey {
         PublicKey(keccak256(&self.url).0)
+    }
+
+    /// Makes later requests resolve the upstream's name again, which may have moved.
+    pub(super) fn retire_connections(&self) {
+        self.http.retire_connections();
     }
 
     /// Returns the credentials from the upstream's URL, or else the current token.
@@ -186,6 +194,7 @@ impl UpstreamClient {
     ) -> Result<Vec<u8>, UpstreamFailure> {
         let mut request = self
             .http
+            .current()
             .post(&self.url)
             .json(calls)
             .timeout(limits.timeout);

@@ -106,6 +106,7 @@ pub(crate) async fn fetch(
                     Err(failure) => failure,
                 };
                 remove_if_exists(download)?;
+                upstream.retire_connections();
 
                 // Lower the minimum speed, because the cause may be this node's own connection,
                 // over which no upstream would be faster.

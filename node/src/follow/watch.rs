@@ -31,6 +31,9 @@ const HEAD_REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const PRIMARY_INTERVAL: Duration = Duration::from_millis(250);
 /// The minimum interval between requests to any other upstream.
 const STANDBY_INTERVAL: Duration = Duration::from_secs(1);
+/// The connections to an upstream are retired if it announces no new head for this long, which is
+/// three intervals of an idle chain by default. Its site may be cut off from the chain.
+const STALLED_CONNECTION_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The parts of the node that get what upstreams announce.
 pub(crate) struct FollowerComponents {
@@ -71,6 +74,8 @@ impl UpstreamPoller<'_> {
         let standing_changed =
             &self.follower.upstreams[self.upstream_index].promotion_or_ban_signal;
         let mut last_logged_failure = Some(UpstreamFailure::NotYetAnswered);
+        let mut highest_head = None;
+        let mut waiting_since = Instant::now();
 
         loop {
             let remaining_ban = self
@@ -103,6 +108,15 @@ impl UpstreamPoller<'_> {
             }
 
             let head = outcome.as_ref().map(|(announced, _)| announced.head_height);
+            if head.ok() > highest_head {
+                highest_head = head.ok();
+                waiting_since = Instant::now();
+            } else if head.is_err() || waiting_since.elapsed() >= STALLED_CONNECTION_TIMEOUT {
+                self.endpoint().retire_connections();
+                highest_head = head.ok();
+                waiting_since = Instant::now();
+            }
+
             self.follower.upstream_roster.lock().record_head(
                 self.upstream_index,
                 head.map_err(UpstreamFailure::clone),

@@ -29,7 +29,7 @@ use axolotl_common::{
 };
 use axolotl_network::speed::{ByteCounter, MinSpeed};
 use axolotl_service::{
-    http_client::{TlsTrust, read_body_counting, root_cause, trusting},
+    http_client::{RenewableClient, TlsTrust, read_body_counting, root_cause, trusting},
     registry_urls::{InvalidUrl, RegistrySendError, RegistryUrls, ReplicaRetryPolicy},
     request_id::REQUEST_ID_HEADER,
     url_secrets::RedactedUrl,
@@ -221,7 +221,7 @@ impl<'a> UnsignedRegistryCall<'a> {
 }
 
 struct RegistryClientInner {
-    http: reqwest::Client,
+    http: RenewableClient,
     /// The registry that calls go to. It changes with the node's settings file.
     urls: watch::Sender<RegistryUrls>,
     key: KeyPair,
@@ -305,12 +305,15 @@ impl RegistryClient {
             Some(file) => trust_from_token_file(file),
             None => TlsTrust::system_bundle_now(),
         });
-        let http = trusting(trust)
-            .connect_timeout(CALL_TIMEOUT)
-            .no_proxy()
-            .redirect(reqwest::redirect::Policy::none())
-            .user_agent(concat!("axolotl/", env!("CARGO_PKG_VERSION")))
-            .build()
+        let build = move || {
+            trusting(trust.clone())
+                .connect_timeout(CALL_TIMEOUT)
+                .no_proxy()
+                .redirect(reqwest::redirect::Policy::none())
+                .user_agent(concat!("axolotl/", env!("CARGO_PKG_VERSION")))
+                .build()
+        };
+        let http = RenewableClient::new(build)
             .map_err(|e| RegistryClientSetupError::Setup(Arc::new(e)))?;
 
         Ok(Self(Arc::new(RegistryClientInner {
@@ -369,7 +372,8 @@ impl RegistryClient {
         let key = &self.0.key;
         let signature = RequestSignature::new(key, method.as_str(), path, body, now_ms, *counter);
 
-        let mut request = self.0.http.request(method.clone(), format!("{url}{path}"));
+        let http = self.0.http.current();
+        let mut request = http.request(method.clone(), format!("{url}{path}"));
         for (name, value) in signature.headers() {
             request = request.header(name, value);
         }
@@ -412,7 +416,9 @@ impl RegistryClient {
         let mut counter = self.0.anti_replay_counter.lock().await;
         let urls = self.urls();
         let request = |url: &str| self.request(url, &call, &mut counter);
-        let sent = urls.send(call.retry, CALL_TIMEOUT, request).await;
+        let sent = urls
+            .send(&self.0.http, call.retry, CALL_TIMEOUT, request)
+            .await;
         drop(counter);
 
         let (url, response) = sent?;
@@ -430,7 +436,10 @@ impl RegistryClient {
     pub(super) async fn open(&self, path: &str) -> Result<Response, RegistryCallError> {
         let call = UnsignedRegistryCall::get(path);
         let request = |url: &str| self.request(url, &call, &mut 0);
-        let (_, response) = self.urls().send(call.retry, CALL_TIMEOUT, request).await?;
+        let (_, response) = self
+            .urls()
+            .send(&self.0.http, call.retry, CALL_TIMEOUT, request)
+            .await?;
         self.accept(response).await
     }
 
@@ -446,7 +455,7 @@ impl RegistryClient {
         let request = |url: &str| self.request(url, &call, &mut 0);
         let (_, response) = self
             .urls()
-            .send(call.retry, HISTORY_READER_TIMEOUT, request)
+            .send(&self.0.http, call.retry, HISTORY_READER_TIMEOUT, request)
             .await?;
 
         let response = self.accept(response).await?;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use axolotl_common::{crypto::random_bytes, error_chain};
-use axolotl_service::http_client::{ServerTlsFault, trusting};
+use axolotl_service::http_client::{RenewableClient, ServerTlsFault, trusting};
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use reqwest::{
     StatusCode,
@@ -91,7 +91,7 @@ impl PendingAlert {
 #[derive(Debug)]
 pub struct AlertSender {
     settings: AlertSettings,
-    http: reqwest::Client,
+    http: RenewableClient,
     last_failure: watch::Sender<Option<String>>,
     delivered_alerts: broadcast::Sender<Alert>,
 }
@@ -102,17 +102,23 @@ impl AlertSender {
     /// # Errors
     /// When the HTTP client cannot be made.
     pub fn new(settings: AlertSettings) -> Result<Self, reqwest::Error> {
-        let mut http = trusting(settings.trusted_cas.clone())
-            .timeout(ATTEMPT_TIMEOUT)
-            // A signed body is for the address in the settings only.
-            .redirect(redirect::Policy::none())
-            .no_proxy();
-        if let Some(proxy) = settings.proxy.clone() {
-            http = http.proxy(proxy);
-        }
+        let trust = settings.trusted_cas.clone();
+        let proxy = settings.proxy.clone();
+        let build = move || {
+            let mut http = trusting(trust.clone())
+                .timeout(ATTEMPT_TIMEOUT)
+                // A signed body is for the address in the settings only.
+                .redirect(redirect::Policy::none())
+                .no_proxy();
+            if let Some(proxy) = proxy.clone() {
+                http = http.proxy(proxy);
+            }
+            http.build()
+        };
+
         Ok(Self {
             settings,
-            http: http.build()?,
+            http: RenewableClient::new(build)?,
             last_failure: watch::Sender::new(None),
             delivered_alerts: broadcast::Sender::new(QUEUE),
         })
@@ -238,13 +244,13 @@ impl AlertSender {
     /// Posts a body to the receiver once.
     pub(super) async fn post(&self, body: Vec<u8>) -> Result<(), AlertDeliveryError> {
         let json = HeaderValue::from_static("application/json");
-        let mut request = self.http.post(self.settings.webhook_url.clone());
+        let mut request = self.http.current().post(self.settings.webhook_url.clone());
         if let Some(secret) = &self.settings.signing_secret {
             request = request.header(SIGNATURE_HEADER, message::signature(secret, &body));
         }
         let request = request.header(CONTENT_TYPE, json).body(body);
 
-        let sent = request.send().await;
+        let sent = self.http.send(request).await;
         let answer = sent.map_err(|error| match ServerTlsFault::from_error_chain(&error) {
             Some(ServerTlsFault::OtherCa) => AlertDeliveryError::Untrusted,
             // Keep the URL out of the error, because it may hold a secret.

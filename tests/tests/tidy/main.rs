@@ -517,7 +517,7 @@ fn modules_of_the_node_import_in_one_direction() {
 
 #[test]
 fn layers_of_the_gateway_import_downwards() {
-    let layers = "config shedder ticket call reply outbox merging nodes sent metrics warnings warning_log roster feed client local relay freshness floor pin history lookups admission \
+    let layers = "config shedder ticket call reply outbox merging certified nodes sent metrics warnings warning_log roster feed client local relay certifier freshness floor pin history lookups admission \
                   submit batch signable typed_data pending blocks finality dev nonce_cache receipts source gateway embedded websocket watch http process fuzzing";
     check_layers("gateway/src/", &layers.split(' ').collect::<Vec<_>>());
 }

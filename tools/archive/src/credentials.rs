@@ -14,17 +14,18 @@ use std::{
 
 use axolotl_service::{
     backup_url::{S3Location, is_endpoint},
-    http_client::{TlsTrust, trusting},
+    http_client::{RenewableClient, TlsTrust, trusting},
     tls::CertificateFault,
     user_file,
     user_file::value::comma_separated,
 };
+use futures::{FutureExt, future::BoxFuture};
 use object_store::{
     ClientOptions, RetryConfig,
     aws::AmazonS3Builder,
-    client::{HttpClient, HttpConnector},
+    client::{HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService},
 };
-use reqwest::{NoProxy, Proxy};
+use reqwest::{ClientBuilder, NoProxy, Proxy};
 use zeroize::Zeroizing;
 
 use crate::ArchiveError;
@@ -200,10 +201,10 @@ impl BucketCredentials {
             .transpose()
             .map_err(CredentialsError::from)?
             .unwrap_or_default();
-        let mut http = trusting(trust).connect_timeout(CONNECT_TIMEOUT);
 
         // Set the HTTPS proxy explicitly, because it may come from a settings file. The client then
         // ignores all proxies in the environment, so set the HTTP proxy as well.
+        let mut proxies = Vec::new();
         if let Some(url) = self.first(&[HTTPS_PROXY]) {
             let secure =
                 Proxy::https(url).map_err(|_| CredentialsError::Invalid { name: HTTPS_PROXY })?;
@@ -212,11 +213,19 @@ impl BucketCredentials {
                 .and_then(|url| Proxy::http(url).ok());
             let exceptions = comma_separated(self.first(&[NO_PROXY]).unwrap_or_default());
             for proxy in plain.into_iter().chain([secure]) {
-                http = http.proxy(proxy.no_proxy(NoProxy::from_string(&exceptions)));
+                proxies.push(proxy.no_proxy(NoProxy::from_string(&exceptions)));
             }
         }
 
-        let connector = ObjectStoreHttpConnector(http.build().map_err(ArchiveError::storage)?);
+        let http = RenewableClient::new(move || {
+            let http = trusting(trust.clone()).connect_timeout(CONNECT_TIMEOUT);
+            proxies
+                .iter()
+                .cloned()
+                .fold(http, ClientBuilder::proxy)
+                .build()
+        });
+        let connector = ObjectStoreHttpConnector(http.map_err(ArchiveError::storage)?);
         let retry = RetryConfig {
             max_retries: 0,
             ..RetryConfig::default()
@@ -273,11 +282,36 @@ impl BucketCredentials {
 }
 
 /// Gives `object_store` our HTTP client, which works in an image without CA certificates.
-#[derive(Debug)]
-struct ObjectStoreHttpConnector(reqwest::Client);
+#[derive(Clone, Debug)]
+struct ObjectStoreHttpConnector(RenewableClient);
 
 impl HttpConnector for ObjectStoreHttpConnector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+impl HttpService for ObjectStoreHttpConnector {
+    fn call<'client, 'call>(
+        &'client self,
+        request: HttpRequest,
+    ) -> BoxFuture<'call, Result<HttpResponse, HttpError>>
+    where
+        'client: 'call,
+        Self: 'call,
+    {
+        async move {
+            let outcome = HttpService::call(&self.0.current(), request).await;
+
+            // A missing object or a lost race gives a 4xx status from a store that works.
+            let is_served = outcome
+                .as_ref()
+                .is_ok_and(|response| !response.status().is_server_error());
+            if !is_served {
+                self.0.retire_connections();
+            }
+            outcome
+        }
+        .boxed()
     }
 }

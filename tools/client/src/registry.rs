@@ -15,11 +15,11 @@ use anyhow::{Context, anyhow};
 use axolotl_common::registry_api::{NodeStatus, Problem, StatusResponse};
 use axolotl_service::{
     control_socket::SocketPath,
-    http_client::{self, TlsTrust, is_loopback},
+    http_client::{self, RenewableClient, TlsTrust, is_loopback},
     registry_urls::{NO_REPLICA_ADVICE, RegistrySendError, RegistryUrls, ReplicaRetryPolicy},
     url_secrets::RedactedUrl,
 };
-use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
+use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 use tokio::time::timeout;
@@ -63,7 +63,7 @@ impl RegistryResponse {
 /// Every error says what to do. An error response from the registry is a [`RegistryRefusal`].
 #[derive(Clone, Debug)]
 pub struct RegistryClient {
-    http: Client,
+    http: RenewableClient,
     urls: RegistryUrls,
     token: Option<RegistryClientToken>,
     control_socket: Option<Arc<SocketPath>>,
@@ -77,10 +77,10 @@ impl RegistryClient {
         trust: TlsTrust,
         token: Option<RegistryClientToken>,
     ) -> anyhow::Result<Self> {
+        let trust = trust.for_registry();
+        let build = move || http_client::trusting(trust.clone()).no_proxy().build();
         Ok(Self {
-            http: http_client::trusting(trust.for_registry())
-                .no_proxy()
-                .build()?,
+            http: RenewableClient::new(build)?,
             urls,
             token,
             control_socket: None,
@@ -91,11 +91,15 @@ impl RegistryClient {
     /// Returns a client of the registry's Unix control socket. The registry treats a caller on that
     /// socket as an operator.
     pub fn on_socket(socket: SocketPath) -> anyhow::Result<Self> {
-        Ok(Self {
-            http: http_client::builder()
+        let path = socket.path().to_owned();
+        let build = move || {
+            http_client::builder()
                 .no_proxy()
-                .unix_socket(socket.path())
-                .build()?,
+                .unix_socket(path.as_path())
+                .build()
+        };
+        Ok(Self {
+            http: RenewableClient::new(build)?,
             urls: SOCKET_URL.parse()?,
             token: None,
             control_socket: Some(socket.into()),
@@ -252,7 +256,8 @@ impl RegistryClient {
         retry: ReplicaRetryPolicy,
     ) -> anyhow::Result<Response> {
         let build_request = |url: &str| {
-            let mut request = self.http.request(method.clone(), format!("{url}{path}"));
+            let http = self.http.current();
+            let mut request = http.request(method.clone(), format!("{url}{path}"));
             if let Some(token) = &self.token {
                 request = request.bearer_auth(token.current().reveal());
             }
@@ -262,7 +267,7 @@ impl RegistryClient {
         let first_url = self.urls.current();
         let (url, response) = self
             .urls
-            .send(retry, self.timeout, build_request)
+            .send(&self.http, retry, self.timeout, build_request)
             .await
             .map_err(|error| explain_no_response(first_url, &error, &method, retry))?;
 

@@ -58,8 +58,9 @@ async fn send(
     urls: &RegistryUrls,
     retry: ReplicaRetryPolicy,
 ) -> Result<(&str, u16), RegistrySendError> {
-    let http = builder().no_proxy().build().unwrap();
-    let (url, response) = urls.send(retry, LIMIT, |url| http.get(url)).await?;
+    let http = RenewableClient::new(|| builder().no_proxy().build()).unwrap();
+    let request = |url: &str| http.current().get(url);
+    let (url, response) = urls.send(&http, retry, LIMIT, request).await?;
     Ok((url.reveal(), response.status().as_u16()))
 }
 

@@ -43,6 +43,7 @@ mod lying_proposer;
 mod measuring;
 mod members;
 mod moving_in;
+mod moving_names;
 mod name_servers;
 mod observers;
 mod offline_keys;

@@ -1,5 +1,7 @@
 //! A follower or validator that is cut off does not look current, and neither does its gateway.
 
+use std::fs;
+
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::{JsonRpcClient, quantity};
 use axolotl_tests::{
@@ -198,6 +200,47 @@ async fn a_follower_and_its_gateway_report_being_stale_on_a_revoked_token_or_sil
     site.wait_stale().await?;
     processes::signal(upstream_pid, Signal::CONT)?;
     site.wait_current().await?;
+    cluster.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_gateway_process_refuses_a_follower_below_the_head_that_the_last_one_verified()
+-> anyhow::Result<()> {
+    let mut cluster = start_chain(2).await?;
+    cluster.replace_validator("node1").await?;
+    let validator = cluster.rpc("node2")?;
+    let [mut line, behind] = Follower::two_tiers(&mut cluster, &validator).await?;
+    line.kill().await?;
+    behind.wait_unready("no_upstream").await?;
+    checks::goes_on(&validator, 2).await?;
+
+    let directory = cluster.home().join("gateway").display().to_string();
+    let settings = |node| {
+        let directory = ("GATEWAY_DATA_DIR", directory.as_str());
+        [("REGISTRY_URL", ""), ("GATEWAY_NODES", node), directory]
+    };
+    let first = settings(validator.url());
+    cluster.start_gateway_with(free_port()?, &first).await?;
+    wait::until("a certified head in the pin", START, async || {
+        let pin = fs::read_to_string(format!("{directory}/gateway.json"))?;
+        ensure!(pin.contains("certified_head"), "{pin}");
+        Ok(())
+    })
+    .await?;
+
+    let port = free_port()?;
+    cluster.spawn_gateway(port, &settings(behind.url()))?;
+    let gateway = JsonRpcClient::new(&format!("http://127.0.0.1:{port}"), CALL)?;
+    wait::until("the gateway's warning", START, async || {
+        ensure!(cluster.log("gateway")?.contains("head_unreachable"));
+        Ok(())
+    })
+    .await?;
+    let answer = gateway.block_number().await;
+    ensure!(answer.is_err(), "{answer:?}");
+
+    line.start(&mut cluster)?;
+    checks::reach(&gateway, validator.block_number().await?).await?;
     cluster.finish().await
 }
 
