@@ -54,26 +54,31 @@ const STEPS: usize = 4;
 async fn play(mut dice: Dice) -> anyhow::Result<()> {
     let mut world = World::new(Deployment::draw(&mut dice.split()))?;
     steps::set_up(&mut world, &mut dice.split()).await?;
+    Box::pin(take_steps(&mut world, &mut dice)).await?;
 
+    world.false_report.take().map_or(Ok(()), Err)
+}
+
+async fn take_steps(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
     let mut previous = None;
     for number in 1..=STEPS {
         let mut dice = dice.split();
-        let step = Step::draw(&world, previous, &mut dice).await;
+        let step = Step::draw(world, previous, &mut dice).await;
         previous = Some(step);
         world.site.host.note(&format!("STEP {number}: {step:?}"));
 
-        Box::pin(step.perform(&mut world, &mut dice)).await?;
-        oracle::check(&mut world).await?;
+        Box::pin(step.perform(world, &mut dice)).await?;
+        oracle::check(world).await?;
 
         // The operator does not always notice an outage before typing the next command.
         let waits_for_chain = number == STEPS || !dice.one_in(4);
-        if waits_for_chain && !steps::resume_service(&mut world, &mut dice).await? {
+        if waits_for_chain && !steps::resume_service(world, &mut dice).await? {
             world.site.host.note("the chain does not come back");
-            return rehearsal::check_all(&world).await;
+            return rehearsal::check_all(world).await;
         }
     }
 
-    steps::finish(&mut world, &mut dice.split()).await
+    steps::finish(world, &mut dice.split()).await
 }
 
 /// Plays this seed, unless `AXOLOTL_SEED` names another.

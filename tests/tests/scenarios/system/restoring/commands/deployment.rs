@@ -85,6 +85,13 @@ impl Deployment {
         Vec::from_iter((1..=self.validators).map(|owner| has_owners.then_some(owner)))
     }
 
+    pub(super) fn unthrottled(self) -> Self {
+        Self {
+            is_throttled: false,
+            ..self
+        }
+    }
+
     pub(super) fn without_archive(self) -> Self {
         Self {
             archiving: None,

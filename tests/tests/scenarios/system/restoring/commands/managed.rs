@@ -98,7 +98,7 @@ pub(super) async fn replace_validator(
     oracle::transfer(world, 2).await?;
 
     let (host, label) = (&world.site.host, &validator.id);
-    let drain = format!("nodes drain {label} --yes --timeout 60s");
+    let drain = format!("nodes drain {label} --yes --timeout 12s");
     if host.attempt(&drain).await?.succeeded && !dice.one_in(3) {
         let remove = format!("nodes remove {label} --yes --timeout 8s");
         host.attempt(&remove).await?;

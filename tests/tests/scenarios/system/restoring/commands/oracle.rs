@@ -285,8 +285,14 @@ async fn check_status(world: &mut World) -> anyhow::Result<()> {
 }
 
 /// Checks that the registry soon says what the nodes do, unless it reports that it may not know.
-async fn check_registry(world: &World) -> anyhow::Result<()> {
-    let agreed = wait::until_polling("that", DETECTION_TIMEOUT, POLL_INTERVAL, async || {
+///
+/// The run goes on after a difference, since it may lead to a worse fault.
+async fn check_registry(world: &mut World) {
+    if world.false_report.is_some() {
+        return;
+    }
+
+    let agreed = wait::until_polling("agreement", DETECTION_TIMEOUT, POLL_INTERVAL, async || {
         let Ok(status) = world.site.host.shell.status().await else {
             return Ok(());
         };
@@ -298,8 +304,11 @@ async fn check_registry(world: &World) -> anyhow::Result<()> {
         agreement::check(&status, |url| JsonRpcClient::new(url, CALL)).await
     });
 
-    let outcome = agreed.await;
-    outcome.map_err(|error| Law::RegistryAgrees.broken(&error.to_string()))
+    if let Err(error) = agreed.await {
+        let broken = Law::RegistryAgrees.broken(&error.to_string());
+        world.site.host.note(&broken.to_string());
+        world.false_report = Some(broken);
+    }
 }
 
 /// Checks the laws that need no restore. A site that is down breaks none of them by that.
@@ -308,7 +317,7 @@ pub(super) async fn check(world: &mut World) -> anyhow::Result<()> {
     check_copies(world).await?;
     check_numbers(world)?;
     check_status(world).await?;
-    check_registry(world).await?;
+    check_registry(world).await;
     check_machines(world).await
 }
 

@@ -37,27 +37,30 @@ pub(super) async fn write_template(world: &World, owner_flags: &str) -> anyhow::
     files::set_origin(&mut template, world.deployment.origin.height().0);
     if world.deployment.raises_oldest_release {
         template["axolotl"]["oldestRelease"] = json!("0.6");
+        // Release 0.6 does not know this mark.
+        template["axolotl"]["developmentMode"] = json!(false);
     }
 
     host.note("remove osakaTime from it, and give it the deployment's origin and oldest release");
     Ok(fs::write(host.path(TEMPLATE), template.to_string())?)
 }
 
-/// Replaces every validator, lets the first states expire, changes parameters, and schedules a fork.
+/// Makes blocks until the first states expire, replaces every validator, changes parameters, and
+/// schedules a fork.
 pub(super) async fn prepare(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
     world.site.host.note("THE PAST");
-    let founders = await_voters(world).await?;
+    let founders = await_voters(world, &[]).await?;
     let founder = founders.first().context("no validator")?;
     let genesis = format!("{}/genesis.json", machine::disk_of(founder.id.as_str()));
     world.site.host.copy(&genesis, "genesis.json")?;
 
-    for founder in &founders {
+    make_blocks(world, founder).await?;
+
+    for (index, founder) in founders.iter().enumerate() {
         handovers::replace(world, founder, dice).await?;
-        let voters = await_voters(world).await?;
-        let is_replaced = voters.iter().all(|one| one.peer_id != founder.peer_id);
-        ensure!(is_replaced, "{} keeps its seat", founder.id);
+        await_voters(world, &founders[..=index]).await?;
     }
-    expire_first_states(world).await?;
+    await_expiry(world).await?;
 
     if world.deployment.raises_oldest_release {
         let is_raised = governance::set_params(world, "oldest-release=0.7").await?;
@@ -78,37 +81,43 @@ pub(super) async fn prepare(world: &mut World, dice: &mut Dice) -> anyhow::Resul
     Ok(())
 }
 
-async fn await_voters(world: &World) -> anyhow::Result<Vec<NodeStatus>> {
+/// Waits until every seat votes, and none of them belongs to a node that was `replaced`.
+async fn await_voters(world: &World, replaced: &[NodeStatus]) -> anyhow::Result<Vec<NodeStatus>> {
     wait::until("every seat to vote", START, async || {
-        let voters = world.site.voters().await;
+        let mut voters = world.site.voters().await;
+        voters.retain(|voter| replaced.iter().all(|old| old.peer_id != voter.peer_id));
         ensure!(voters.len() == world.deployment.validators, "{voters:?}");
         Ok(voters)
     })
     .await
 }
 
-async fn expire_first_states(world: &mut World) -> anyhow::Result<()> {
+async fn make_blocks(world: &mut World, validator: &NodeStatus) -> anyhow::Result<()> {
     // The gateway would hold each request for a receipt for a quarter of a second.
-    let voters = await_voters(world).await?;
-    let node = JsonRpcClient::new(&voters[0].rpc_url, CALL)?;
+    let node = JsonRpcClient::new(&validator.rpc_url, CALL)?;
     world.site.host.note(&format!("{BLOCKS} transfers"));
+
     for number in 0..BLOCKS {
         let receipt = load::transact(&node, 1, START).await?;
         if number % BLOCKS_PER_RECEIPT == 0 {
             world.ledger.add_receipt(&world.site.line, receipt);
         }
     }
+    Ok(())
+}
 
-    let status: NodeSelfStatus = node.get("axolotl_status", json!([])).await?;
-    let oldest = status.oldest_state_height;
-    ensure!(
-        oldest > world.deployment.origin.height(),
-        "{} still has the state of the genesis",
-        voters[0].id
-    );
-    world
-        .site
-        .host
-        .note(&format!("the oldest state is {oldest}"));
+/// Waits until no validator has the state of the genesis. One that has executed the old blocks,
+/// instead of copying the state, drops their states at its next checkpoint.
+async fn await_expiry(world: &World) -> anyhow::Result<()> {
+    for voter in await_voters(world, &[]).await? {
+        let node = JsonRpcClient::new(&voter.rpc_url, CALL)?;
+        wait::until("the first state to expire", 2 * START, async || {
+            let status: NodeSelfStatus = node.get("axolotl_status", json!([])).await?;
+            let has_expired = status.oldest_state_height > world.deployment.origin.height();
+            ensure!(has_expired, "{} has it", voter.id);
+            Ok(())
+        })
+        .await?;
+    }
     Ok(())
 }

@@ -152,6 +152,9 @@ pub(super) async fn await_service(world: &mut World, timeout: Duration) -> anyho
 
 /// Starts the chain, and gives it a past and a backup.
 pub(super) async fn set_up(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
+    // The past's replacements would wait for a slow backfill.
+    let deployment = world.deployment;
+    world.deployment = deployment.unthrottled();
     match world.deployment.launcher {
         Launcher::Up => Box::pin(managed::create(world, dice)).await?,
         _ => Box::pin(by_hand::create(world)).await?,
@@ -162,6 +165,7 @@ pub(super) async fn set_up(world: &mut World, dice: &mut Dice) -> anyhow::Result
         "the chain does not start"
     );
     Box::pin(past::prepare(world, &mut dice.split())).await?;
+    world.deployment = deployment;
 
     oracle::transfer(world, 2).await?;
     if world.deployment.archiving.is_none() || dice.one_in(2) {

@@ -132,6 +132,8 @@ pub(super) struct World {
     pub(super) has_damaged_disk: bool,
     /// The copies at the last check; none if the run has destroyed some since.
     pub(super) last_inventory: Vec<Holder>,
+    /// The first lasting difference between registry and nodes. It fails the run at its end.
+    pub(super) false_report: Option<anyhow::Error>,
     offsite: TempDir,
     started: Instant,
     names_given: usize,
@@ -153,6 +155,7 @@ impl World {
             archive: ArchiveHistory::default(),
             has_damaged_disk: false,
             last_inventory: Vec::new(),
+            false_report: None,
             offsite,
             started,
             names_given: 0,
