@@ -64,7 +64,7 @@ async fn kill_all_but(shell: &Shell, spared: &[NodeStatus]) -> anyhow::Result<()
             spared.iter().all(|node| {
                 !process
                     .variable("DATA_DIR")
-                    .is_some_and(|data| is_data_of(node, data.as_ref()))
+                    .is_some_and(|data| is_data_of(node, &shell.path(data)))
             })
         });
         // First those that restart the others.
