@@ -15,7 +15,7 @@ use axolotl_tests::{
 };
 use serde_json::{Value, json};
 
-use super::{governance, handovers, machine, oracle, world::World};
+use super::{governance, handovers, machine, oracle, storage, world::World};
 
 pub(super) const TEMPLATE: &str = "template.json";
 /// More blocks than the nodes keep states of. At one block a second, their backfill outlasts a run.
@@ -55,6 +55,9 @@ pub(super) async fn prepare(world: &mut World, dice: &mut Dice) -> anyhow::Resul
     world.site.host.copy(&genesis, "genesis.json")?;
 
     make_blocks(world, founder).await?;
+
+    // The backup also brings a checkpoint forward, without which a successor executes every block.
+    storage::back_up(world, "", None).await?;
 
     for (index, founder) in founders.iter().enumerate() {
         handovers::replace(world, founder, dice).await?;
