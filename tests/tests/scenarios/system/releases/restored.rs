@@ -44,7 +44,10 @@ async fn boot_old_validator(home: &Released, directory: &str, port: u16) -> anyh
     .await?;
 
     let old = JsonRpcClient::new(&format!("http://127.0.0.1:{rpc_port}"), CALL)?;
-    wait::until("the old validator", START, || old.chain_id()).await?;
+    wait::until("the old validator", START, async || {
+        Ok(old.chain_id().await?)
+    })
+    .await?;
     let forked = wait::until("a fork", FORK_TIMEOUT, || {
         load::transact(&old, 1, FORK_TIMEOUT)
     })
