@@ -16,6 +16,7 @@ use std::{
 use anyhow::bail;
 use axolotl_archive::{BackupSpaceError, check_space};
 use axolotl_client::output;
+use axolotl_common::{Epoch, Height};
 use axolotl_files::{At, FileError, create_private_dir, sync_dir, write_atomic};
 use axolotl_ledger::ChainSpec;
 use rustix::fs::{Advice, fadvise};
@@ -141,7 +142,7 @@ impl BackupDestination {
         others.retain(|other| {
             other.genesis_hash == new.genesis_hash && other.directory_name != new.directory_name
         });
-        others.sort_by(|a, b| b.started_at_rfc3339.cmp(&a.started_at_rfc3339));
+        others.sort_by(|a, b| recency(b).cmp(&recency(a)));
         let is_intact = |backup: &Manifest| {
             SingleBackupDir::at(&self.path.join(&backup.directory_name)).has_all_bytes(backup)
         };
@@ -173,10 +174,7 @@ impl BackupDestination {
         let newest = backups_in(&self.path, state_only)
             .into_iter()
             .filter(|backup| backup.genesis_hash == spec.chain.genesis_hash)
-            .max_by(|a, b| {
-                (&a.started_at_rfc3339, &a.directory_name)
-                    .cmp(&(&b.started_at_rfc3339, &b.directory_name))
-            });
+            .max_by(|a, b| recency(a).cmp(&recency(b)));
         newest.map_or_else(Vec::new, |newest| self.apply_retention(&newest, retention))
     }
 
@@ -205,6 +203,21 @@ impl Drop for BackupDestination {
             output::note(&format!("warning: {error}; the next backup removes it"));
         }
     }
+}
+
+/// Returns a key that is greater for the newer of two backups of one chain. The time comes last: a
+/// backup that was dated by a clock ahead would otherwise displace those taken after it.
+fn recency(backup: &Manifest) -> (Option<Epoch>, Height, &str, &str) {
+    let timeline = backup
+        .timelines
+        .as_ref()
+        .map(|line| line.current().first_epoch);
+    (
+        timeline,
+        backup.summary.height,
+        &backup.started_at_rfc3339,
+        &backup.directory_name,
+    )
 }
 
 /// Returns the backups of one kind (full or state-only) in a directory. Skips symbolic links, and

@@ -375,6 +375,24 @@ async fn retention_spares_backups_with_blocks_that_the_new_one_lacks() {
 }
 
 #[tokio::test]
+async fn a_backup_dated_by_a_clock_ahead_displaces_no_later_one() {
+    let site = Site::new().await;
+    let later = site.take(0, None).await.unwrap();
+    let ahead = site.copy(&later, "axolotl-ahead", |m| {
+        m.started_at_rfc3339 = "2999-01-01T00:00:00.000Z".to_owned();
+        m.summary.height.0 -= 1;
+    });
+    let new = site.take(0, None).await.unwrap().manifest;
+
+    let keep_two = BackupRetention {
+        backups_to_keep: NonZeroUsize::new(2).unwrap(),
+        may_remove_last_copy: false,
+    };
+    let target = BackupDestination::lock(&site.directory()).unwrap();
+    assert_eq!(target.apply_retention(&new, keep_two), [ahead]);
+}
+
+#[tokio::test]
 async fn verifying_again_finds_damage_in_each_file() {
     let site = Site::new().await;
     let taken = site.take(0, None).await.unwrap();
