@@ -133,7 +133,8 @@ impl World {
                 && hash(chain) == hash(own)
         };
         let others = self.nodes.iter().filter(has_older);
-        let best = others.min_by_key(|other| other.disk.chain.oldest);
+        // As in the product, a reader serves only what no peer holds.
+        let best = others.min_by_key(|other| (other.disk.chain.oldest, other.running.is_none()));
         if let Some((older, runs)) =
             best.map(|other| (other.disk.chain.clone(), other.running.is_some()))
         {
