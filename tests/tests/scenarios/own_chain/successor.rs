@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 use super::{Machine, dump::BYTECODE};
 
 const IMPORT: &str = "genesis import chain/nodes/node1/data/genesis.json --from-rpc";
+/// Lets a command find the admin token.
+const AS_OPERATOR: &str = "--data-dir chain/registry";
 const STATE_HISTORY_BLOCKS: u64 = 128;
 /// Blocks from the request to the fork.
 const FORK_NOTICE: u64 = 50;
@@ -38,10 +40,11 @@ async fn a_chain_older_than_its_state_history_is_imported_and_a_rehearsal_is_con
     // Records change the state too, and no transaction shows that.
     let deploy = format!("contract deploy contract.json --dev 0 --rpc {url}");
     machine.type_in(&deploy).await?;
-    let reward = format!("params set fee-recipient={TREASURY} block-reward=5wei --yes");
+    let reward =
+        format!("params set fee-recipient={TREASURY} block-reward=5wei --yes {AS_OPERATOR}");
     machine.type_in(&reward).await?;
     let fork_height = old.block_number().await? + FORK_NOTICE;
-    let fork = format!("registry forks --fork osaka --at {fork_height}");
+    let fork = format!("registry forks --fork osaka --at {fork_height} {AS_OPERATOR}");
     machine.type_in(&fork).await?;
     for _ in 0..2 * STATE_HISTORY_BLOCKS {
         load::transact(&old, 1, START).await?;
@@ -68,7 +71,7 @@ async fn a_chain_older_than_its_state_history_is_imported_and_a_rehearsal_is_con
     let first_new_block = rehearsed.context("no head")? + 1;
 
     let creator = SigningAccount::dev(0).address();
-    let permissions = format!("params set permissions={creator} --yes");
+    let permissions = format!("params set permissions={creator} --yes {AS_OPERATOR}");
     machine.type_in(&permissions).await?;
     let import = format!("{IMPORT} {url} --out new.json");
     let output = machine.output(&Vec::from_iter(import.split(' '))).await?;
