@@ -41,18 +41,22 @@ pub(super) async fn restart(world: &mut World, dice: &mut Dice) -> anyhow::Resul
     let mut outcome = Box::pin(follow_manual(world, &drawn)).await;
 
     // A refusal may be right, as that of a block before a revocation. All disks have the last one.
-    if let Err(error) = &outcome {
+    for source in world.best_sources() {
+        let Err(error) = &outcome else {
+            break;
+        };
         world.site.host.note(&format!("{error:#}"));
         world.site.machines.clear();
         restores::lose_home(world).await?;
 
-        let mut plain = Request::plain(world.best_sources().first().cloned()).with_mode(mode);
+        let mut plain = Request::plain(Some(source)).with_mode(mode.clone());
         plain.disks = disks_in(&world.site.host, DISKS);
         outcome = Box::pin(follow_manual(world, &plain)).await;
     }
 
-    let is_intact =
-        !world.has_damaged_disk && !world.archive.is_damaged && !world.best_sources().is_empty();
+    // An archive that was started over may not be restorable yet, so only a backup counts.
+    let has_backup = world.existing_backups().iter().any(|one| !one.is_damaged);
+    let is_intact = has_backup && !world.has_damaged_disk && !world.archive.is_damaged;
     match outcome {
         Ok(()) => by_hand::start_all(world, world.deployment.draw_backfill(dice)).await,
         Err(error) if is_intact => Err(Law::ManualWorks.broken(&format!("{error:#}"))),

@@ -220,7 +220,10 @@ pub(super) async fn resume_service(world: &mut World, dice: &mut Dice) -> anyhow
 /// Ends a run. A successor is a consortium's only way out, so owners found one more often.
 pub(super) async fn finish(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
     let has_owners = world.deployment.launcher == Launcher::Owners;
-    if !dice.one_in(if has_owners { 2 } else { 5 }) {
+    let founds_successor = dice.one_in(if has_owners { 2 } else { 5 });
+
+    // An import needs every block.
+    if !founds_successor || world.deployment.lacks_first_blocks {
         return Box::pin(reboot_and_rehearse(world, dice)).await;
     }
 
