@@ -329,7 +329,8 @@ impl Nodes {
             || ready_nodes.all(|node| is_in_epoch(&node));
 
         // Former validators can sign any height of their own epoch.
-        let is_outdated = agreed_head(&witnesses).is_some_and(|agreed| head.is_dropped_by(&agreed));
+        let contradicts = |node: &&Arc<Node>| head.is_dropped_by(&node.reported_head());
+        let is_outdated = witnesses.iter().filter(contradicts).count() >= CONFIRMING_NODES;
         if !is_epoch_agreed || is_outdated {
             return false;
         }

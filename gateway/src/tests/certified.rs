@@ -145,7 +145,7 @@ async fn a_loss_that_nodes_claim_without_proof_is_not_served() {
 #[tokio::test]
 async fn a_head_that_liars_agree_on_expires_and_subscribers_hear_of_no_loss() {
     let chain = Timeline::with_past();
-    let nodes = [40; 4].map(|height| Node::on(&chain, height));
+    let nodes = [40; 5].map(|height| Node::on(&chain, height));
     let client = Client::before(&nodes.each_ref()).await;
     let mut socket = Socket::connect(&client).await;
     let heads = socket.subscribe(json!(["newHeads"])).await;
