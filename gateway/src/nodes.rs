@@ -377,7 +377,15 @@ impl Nodes {
     }
 
     fn has_node_at_head(&self) -> bool {
-        self.callable().iter().any(|node| self.is_at_head(node))
+        !self.misses_all_blocks() && self.callable().iter().any(|node| self.is_at_head(node))
+    }
+
+    /// Returns whether only new nodes without blocks respond, while others are down. A gateway that
+    /// has just started knows no head, but must not conclude that the chain is empty.
+    pub(crate) fn misses_all_blocks(&self) -> bool {
+        let all = self.all();
+        let is_down = |node: &Arc<Node>| node.callable_address.borrow().is_none();
+        all.iter().all(|node| is_down(node) || !node.is_witness()) && all.iter().any(is_down)
     }
 
     /// Returns whether a node responds, and has the blocks to answer clients.

@@ -196,6 +196,7 @@ impl Relay {
             let mut untrusted_answer: Option<(Reply, Arc<Node>)> = None;
 
             let nodes = match route {
+                _ if self.nodes.misses_all_blocks() => Vec::new(),
                 NodeSelection::Read
                 | NodeSelection::CheapRead
                 | NodeSelection::Validate

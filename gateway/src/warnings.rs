@@ -48,7 +48,7 @@ pub(crate) enum GatewayWarning {
     )]
     NoCurrentNode,
     #[error(
-        "no node that responds has block {height}, which is final, so calls are refused. Start the nodes that have it, or restore the chain. To serve an older copy on purpose, stop the gateway, delete gateway.json in its GATEWAY_DATA_DIR and start it"
+        "no node that responds has block {height}, so calls are refused. Start the nodes that have it, or restore the chain. To serve an older copy on purpose, stop the gateway, delete gateway.json in its GATEWAY_DATA_DIR and start it"
     )]
     HeadUnreachable { height: u64 },
     #[error(

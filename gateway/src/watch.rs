@@ -300,8 +300,9 @@ impl GatewayMonitor {
         let nodes = &self.gateway.relay.nodes;
         let is_unreachable = nodes.count() > 0 && !nodes.can_serve(Instant::now());
         let head = nodes.certified().map_or(nodes.shown(), |head| head.mark);
+        let origin = self.gateway.relay.client.origin().unwrap_or_default();
         is_unreachable.then_some(GatewayWarning::HeadUnreachable {
-            height: head.height(),
+            height: head.height().max(origin.first_block().0),
         })
     }
 

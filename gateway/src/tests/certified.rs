@@ -81,6 +81,21 @@ async fn nodes_without_blocks_do_not_outvote_a_head_that_has_no_proof() {
 }
 
 #[tokio::test]
+async fn a_new_gateway_serves_no_empty_chain_while_a_node_that_may_have_blocks_is_down() {
+    let validator = Node::start(40);
+    validator.chain().ignored_probes = Some(0);
+    let successor = Node::start(0);
+    successor.chain().is_alone = true;
+    let urls = format!("http://{},http://{}", validator.address, successor.address);
+
+    let client = Client::of(&GatewayArgs::from_flags(&["--nodes", &urls]).unwrap());
+    assert_refuses(&client).await;
+
+    validator.chain().ignored_probes = None;
+    assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x28");
+}
+
+#[tokio::test]
 async fn a_restarted_gateway_remembers_its_head_and_still_follows_a_restore() {
     let chain = Timeline::with_past();
     let node = Node::on(&chain, 40);
