@@ -144,7 +144,7 @@ fn each_setting_parses_the_same_from_every_source_regardless_of_padding_and_case
             .unwrap_or_else(|| panic!("{name} has no sample"));
         let expected = started(role, &variable(&name, Some(value))).unwrap();
         let mut forms = vec![value.to_owned(), format!(" {value} ")];
-        // `M` is a month.
+        // `M` is refused as ambiguous.
         if !(is_text
             || CASE_SENSITIVE.contains(&name.as_str())
             || has_type::<Duration>(&argument) && value.ends_with('m'))

@@ -118,7 +118,7 @@ pub fn time(range: RangeInclusive<Duration>) -> ValueParser {
             Err(format!("must be at most {}", format_duration(*range.end())))
         }
         Ok(time) => Ok(time),
-        Err(_) => Err("expected a time with its unit, such as 5s or 250ms".to_owned()),
+        Err(expected) => Err(expected.to_owned()),
     })
 }
 

@@ -49,7 +49,10 @@ fn other_encodings_and_large_files_are_refused() {
 fn duration_units_and_hex_prefixes_may_be_upper_case_and_malformed_values_are_refused() {
     assert_eq!(value::duration("250MS"), Ok(Duration::from_millis(250)));
     assert_eq!(value::duration(" 2H\r"), Ok(Duration::from_secs(7_200)));
-    assert!(value::duration("1M").unwrap() > Duration::from_secs(86_400));
+    assert_eq!(value::duration("30MIN"), Ok(Duration::from_mins(30)));
+    for ambiguous in ["30M", "30 M", "1h30M", "1H 30M", "1M 5s"] {
+        assert!(value::duration(ambiguous).is_err(), "{ambiguous}");
+    }
     assert!(value::duration("5").is_err());
     for text in ["4242", "0x1092", "0X1092"] {
         assert_eq!(value::number(text), Ok(4242));

@@ -2,13 +2,19 @@
 
 use std::time::Duration;
 
-/// Parses a duration with its unit, in any letter case. `M` stays a month and `m` a minute.
+/// Parses a duration with its unit, in any letter case. The unit `M` is refused: it means minutes
+/// to some readers, and months to others.
 ///
 /// # Errors
-/// When the text is not a duration. The error is the parser's explanation.
-pub fn duration(text: &str) -> Result<Duration, humantime::DurationError> {
-    let text = text.trim();
-    humantime::parse_duration(text).or_else(|_| humantime::parse_duration(&text.to_lowercase()))
+/// When the text is not such a duration. The error describes the expected form.
+pub fn duration(text: &str) -> Result<Duration, &'static str> {
+    let mut units = text.split(|c: char| !c.is_alphabetic());
+    if units.any(|unit| unit == "M") {
+        return Err("the unit M is ambiguous; write m for minutes, or months");
+    }
+
+    humantime::parse_duration(&text.trim().to_lowercase())
+        .map_err(|_| "expected a time with its unit, such as 5s or 250ms")
 }
 
 /// Parses a whole number: decimal, or hexadecimal with `0x` as a genesis and JSON-RPC show it.

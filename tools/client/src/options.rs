@@ -150,7 +150,6 @@ pub fn read_token(flag: &str, file: &Path) -> anyhow::Result<RegistryClientToken
 /// When the text is not a duration. The message describes the expected form.
 pub fn parse_duration(text: &str) -> Result<Duration, &'static str> {
     user_file::value::duration(text)
-        .map_err(|_| "expected a time with its unit, such as 5s or 250ms")
 }
 
 /// Parses a positive integer.

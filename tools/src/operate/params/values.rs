@@ -45,7 +45,7 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
         size.context("expected a size, such as 49152, 48k or 4m")
     };
     let milliseconds = || {
-        let time = value::duration(text).context("expected a duration, such as 500ms or 2s")?;
+        let time = value::duration(text).map_err(anyhow::Error::msg)?;
         ensure!(
             time.subsec_nanos() % 1_000_000 == 0,
             "finer than a millisecond"
