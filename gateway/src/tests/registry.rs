@@ -84,7 +84,7 @@ async fn a_known_node_is_dropped_if_revoked_or_once_a_node_in_the_registrys_new_
             "node1",
             true,
             "node5",
-            "node1 node5",
+            "node5 node1",
             Some("registry_stale"),
         ),
         ("node1", true, "node1 node5", "node1", None),
