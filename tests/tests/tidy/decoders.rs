@@ -70,6 +70,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "the operator's own file, of at most 64 KiB",
     ),
     (
+        "tools/genesis/src/import/download/own_replay.rs",
+        "its own height and hash, behind a checksum; an unreadable one starts the replay over",
+    ),
+    (
         "tools/src/proof/response.rs",
         "only cuts the result out of a bounded file; `receipt-proof` covers that",
     ),
