@@ -115,6 +115,8 @@ pub(crate) enum StatusError {
     Send(#[from] RegistrySendError),
     #[error("{url} returned {status}")]
     Failed { url: String, status: StatusCode },
+    #[error("it answers HTTP {0}")]
+    ServerError(StatusCode),
     #[error("its response exceeds {0} bytes")]
     TooLarge(usize),
     #[error("it does not know the request for a proof of its head")]
@@ -196,6 +198,10 @@ async fn read_status<T: DeserializeOwned>(
     if response.status() == StatusCode::UNAUTHORIZED {
         return Err(StatusError::Unauthorized);
     }
+    if response.status().is_server_error() {
+        return Err(StatusError::ServerError(response.status()));
+    }
+
     let body = read_body(response, max_bytes).await?;
     Ok(json::from_slice(
         &body.ok_or(StatusError::TooLarge(max_bytes))?,

@@ -150,8 +150,8 @@ async fn a_follower_and_a_gateway_leave_a_failing_proxy_when_its_name_moves() ->
         tokio::spawn(axum::serve(listener, proxy).into_future());
 
         let (follower, gateway) = clients.start().await?;
-        follower.wait_refused("502").await?;
-        wait::until("the gateway's warning", START, async || {
+        wait::until("both to meet the proxy", START, async || {
+            ensure!(clients.cluster.log("follower")?.contains("HTTP 502"));
             ensure!(clients.cluster.log("gateway")?.contains("node_unreachable"));
             Ok(())
         })
