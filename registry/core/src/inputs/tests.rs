@@ -4,6 +4,7 @@ mod ageing;
 pub(crate) mod cluster;
 mod departures;
 mod engine;
+mod forks;
 mod frontier;
 pub(crate) mod hand_started;
 mod labels;

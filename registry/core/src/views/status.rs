@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use axolotl_common::{
-    Fork, Height, NodeId, PublicKey, SupportedVersions,
+    Height, NodeId, PublicKey, SupportedVersions,
     registry_api::{
         BlockProposalFaultReport, CodedNotice, Event, HealingReadiness, MaintenanceStatus,
         NodeState, NodeStatus, Notice, RecoveryStatus, ReplicaStatus, ReportedBlockProposalFaults,
@@ -357,11 +357,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
         majority_of_min_nodes: kernel.rules.min_validators / 2 + 1,
         quorum,
         epoch: validators.map(|set| set.epoch()).unwrap_or_default(),
-        forks: chain_with_known_rules.map(|chain| {
-            let next_height = kernel.head(now).next();
-            let genesis_fork = Fork::of_genesis(&chain.genesis_document);
-            chain.forks.as_of(next_height, genesis_fork)
-        }),
+        forks: chain_with_known_rules.map(|chain| chain.forks_above(kernel.head(now))),
         params: chain_with_known_rules.map(|chain| Box::new(params(chain, kernel.head(now)))),
         genesis_height: kernel.membership.origin(),
         block_retention_floor: floor::shown(cluster),
