@@ -77,7 +77,7 @@ async fn replace_validator(home: &Released) -> anyhow::Result<String> {
         anyhow::Ok(voter.id)
     };
 
-    let old = wait::until("a validator", START, || voter()).await?;
+    let old = wait::until("a validator", START, &voter).await?;
     home.shell(&format!("axolotl nodes drain {old} --yes --home ."))
         .await?;
     wait::until("its successor", START, async || {
