@@ -131,7 +131,11 @@ async fn a_registry_that_started_with_its_clock_ahead_heals_once_the_clock_is_se
     hands.run("node5")?;
     hands.cluster.wait_healthy(5, AGAIN).await?;
     hands.stop(WRONG).await?;
-    votes(&hands, "node5").await?;
+    let successor = hands.cluster.key_of("node5")?;
+    wait::until("node5 to vote", AGAIN, || {
+        hands.cluster.votes(&successor, 1)
+    })
+    .await?;
     hands.cluster.finish().await
 }
 
