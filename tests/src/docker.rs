@@ -44,9 +44,17 @@ static IMAGES: OnceCell<()> = OnceCell::const_new();
 /// # Errors
 /// When it fails, with what it said.
 pub async fn run(command: &mut Command) -> anyhow::Result<String> {
+    run_within(COMMAND_TIMEOUT, command).await
+}
+
+/// Works like [`run`], with another timeout.
+///
+/// # Errors
+/// As [`run`].
+pub async fn run_within(timeout: Duration, command: &mut Command) -> anyhow::Result<String> {
     let command_line = format!("{:?}", command.as_std());
     command.stdin(Stdio::null()).kill_on_drop(true);
-    let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output())
+    let output = tokio::time::timeout(timeout, command.output())
         .await
         .with_context(|| format!("{command_line} does not end"))?
         .with_context(|| {

@@ -11,6 +11,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Stdio,
+    time::Duration,
 };
 
 use alloy_primitives::TxKind;
@@ -25,7 +26,7 @@ use axolotl_tests::{
     application::Application,
     binaries,
     cluster::{CALL, START},
-    docker::run,
+    docker::{run, run_within},
     isolation, load,
     loss::RECOVERED,
     processes::{self, Signal},
@@ -39,6 +40,8 @@ use tokio::process::{Child, Command};
 pub(super) const VALIDATORS: [u64; 4] = [1, 2, 3, 5];
 const REGISTRY: &str = "http://127.0.0.1:9090";
 const GATEWAY: &str = "http://127.0.0.1:8545";
+/// A restore first watches an archive for a minute if that does not state its block interval.
+const SHELL_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// 6eadb4c reported the length of its own encoding as a block's `size`. Since c010081 it is that of Ethereum's, which ends in two
 /// empty lists instead of one.
@@ -119,10 +122,12 @@ impl Released {
     async fn shell(&self, line: &str) -> anyhow::Result<()> {
         let line = format!("set -e; PATH=$0:$PATH; {line}");
         let mut bash = Command::new("bash");
-        run(bash
-            .args(["-c", &line])
-            .arg(binaries::directory()?)
-            .current_dir(self.path()))
+        run_within(
+            SHELL_TIMEOUT,
+            bash.args(["-c", &line])
+                .arg(binaries::directory()?)
+                .current_dir(self.path()),
+        )
         .await
         .map(drop)
     }
