@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use axolotl_chain::MIN_RETAINED_BLOCKS;
-use axolotl_common::registry_api::{NodeStatus, Role};
+use axolotl_common::registry_api::{NodeState, NodeStatus, Role};
 use axolotl_tests::{Dice, cluster::START, load, processes::Signal, wait};
 
 use super::{
@@ -232,7 +232,13 @@ pub(super) async fn replace_validator(
     let label = &validator.id;
     host.attempt(&format!("nodes drain {label} --yes --no-wait"))
         .await?;
-    if !reports(host, &machines[old], |node| node.role != Role::Validator).await {
+
+    // The node runs on until others have its blocks. The operator does not wait for a slow backfill.
+    let is_slow = world.deployment.is_throttled;
+    let has_left = |node: &NodeStatus| {
+        node.role != Role::Validator && (is_slow || node.state == NodeState::Stopped)
+    };
+    if !reports(host, &machines[old], has_left).await {
         return Ok(());
     }
 

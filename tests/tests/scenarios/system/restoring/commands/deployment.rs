@@ -39,7 +39,7 @@ pub(super) struct Deployment {
     /// Whether the chain was once restored from its state alone.
     pub(super) lacks_first_blocks: bool,
     /// Whether nodes mostly backfill one block a second, which stands for a long history.
-    is_throttled: bool,
+    pub(super) is_throttled: bool,
 }
 
 impl Deployment {

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use axolotl_client::json_rpc::RpcError;
 use axolotl_common::TimelineAncestry;
 use axolotl_tests::processes;
 
@@ -20,12 +21,16 @@ pub(super) struct ShownHead {
     candidate: (u64, Instant),
 }
 
-/// Asks the gateway for its head. It may refuse.
-pub(super) async fn check(site: &mut Site) -> anyhow::Result<()> {
-    let Ok(height) = site.host.gateway.block_number().await else {
-        return Ok(());
-    };
+/// Asks the gateway for its head. Returns whether it responds, if only with a refusal.
+pub(super) async fn check(site: &mut Site) -> anyhow::Result<bool> {
+    match site.host.gateway.block_number().await {
+        Ok(height) => compare(site, height).map(|()| true),
+        Err(RpcError::Unreachable { is_silent, .. }) => Ok(!is_silent),
+        Err(_) => Ok(true),
+    }
+}
 
+fn compare(site: &mut Site, height: u64) -> anyhow::Result<()> {
     // A restore whose outcome has not been seen may have lowered the head.
     let is_comparable = |shown: &&mut ShownHead| {
         processes::is_alive(shown.pid) && shown.line == site.line && site.consents.is_empty()

@@ -39,7 +39,10 @@ impl OldMachine {
         let is_below_restart = self.epoch < site.line.current().first_epoch;
         let has_seat = site.validators.contains(&self.machine.identity.public_key);
 
-        !self.has_booted && !has_seat && (is_on_site_line || is_below_restart)
+        // A restore whose outcome is open may be about to stop the registry.
+        let is_settled = site.consents.is_empty();
+
+        is_settled && !self.has_booted && !has_seat && (is_on_site_line || is_below_restart)
     }
 }
 
@@ -122,13 +125,12 @@ async fn highest_signed(site: &Site, machine: &Machine) -> anyhow::Result<BTreeM
 
 /// Boots the old validators of one epoch, mostly the latest, and checks that they sign nothing.
 pub(super) async fn boot(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
-    // Without a registry, nothing could show them that their epoch has ended. A restore whose
-    // outcome is open may be about to stop it.
+    // Without a registry, nothing could show them that their epoch has ended.
     let is_observed = oracle::observe(world).await?;
     let site = &mut world.site;
     let status = site.host.shell.status().await;
     let has_registry = status.is_ok_and(|status| status.epoch == site.epoch);
-    if !is_observed || !has_registry || !site.consents.is_empty() {
+    if !is_observed || !has_registry {
         return Ok(());
     }
 

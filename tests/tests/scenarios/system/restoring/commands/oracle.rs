@@ -46,7 +46,11 @@ pub(super) async fn observe(world: &mut World) -> anyhow::Result<bool> {
     // A command that ends during the calls below may still have changed the line.
     world.site.host.reap();
     let is_restoring = world.site.host.runs_command();
-    head::check(&mut world.site).await?;
+
+    // A gateway without nodes holds each call until its timeout.
+    if !head::check(&mut world.site).await? {
+        return Ok(false);
+    }
 
     let gateway = &world.site.host.gateway;
     let read = async {
@@ -313,10 +317,12 @@ async fn check_registry(world: &mut World) {
 
 /// Checks the laws that need no restore. A site that is down breaks none of them by that.
 pub(super) async fn check(world: &mut World) -> anyhow::Result<()> {
-    observe(world).await?;
+    let is_up = observe(world).await?;
     check_copies(world).await?;
     check_numbers(world)?;
-    check_status(world).await?;
+    if is_up {
+        check_status(world).await?;
+    }
     check_registry(world).await;
     check_machines(world).await
 }

@@ -98,7 +98,8 @@ async fn follow_manual(world: &mut World, index: usize, dice: &mut Dice) -> anyh
     let old_site = world.switch_to(world.second_site()?);
     let (history, receipts) = if reads_node {
         let receipts = world.ledger.receipts_on(&old_site.line);
-        (format!("HISTORY_URL={HISTORY}"), receipts)
+        let directory = world.site.host.path(HISTORY);
+        (format!("HISTORY_URL={}", directory.display()), receipts)
     } else {
         (String::new(), Vec::new())
     };
