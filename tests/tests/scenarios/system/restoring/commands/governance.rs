@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use axolotl_common::Epoch;
 use axolotl_tests::{Dice, cluster::START, processes::Signal, wait};
 
 use super::{
@@ -16,6 +17,8 @@ use super::{
 
 /// Each poll may run a command.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Time for a record that needs no approval to take force.
+const RECORD_TIME: Duration = Duration::from_secs(10);
 /// Blocks until a height that no run reaches.
 const FAR: u64 = 100_000;
 /// Blocks until a height that most runs reach.
@@ -28,21 +31,39 @@ pub(super) async fn new_key(host: &Host, line: &str) -> anyhow::Result<String> {
     Ok(key["public_key"].as_str().context("no key")?.to_owned())
 }
 
+/// Proposes a record. Returns the epoch in which the registry has accepted it, if it has.
+async fn propose(host: &Host, proposal: &str) -> anyhow::Result<Option<Epoch>> {
+    while let Ok(before) = host.shell.status().await
+        && before.is_consensus_possible
+    {
+        if host.attempt(proposal).await?.succeeded {
+            return Ok(Some(before.epoch));
+        }
+
+        // The registry also refuses while another record, such as a revocation, is under way.
+        let changed = wait::until("another record", RECORD_TIME, async || {
+            ensure!(host.shell.status().await?.epoch > before.epoch);
+            Ok(())
+        });
+        if changed.await.is_err() {
+            break;
+        }
+    }
+    Ok(None)
+}
+
 /// Proposes a record, and has the owners approve it. Returns whether it has taken force.
 async fn carry(world: &World, proposal: &str) -> anyhow::Result<bool> {
     let host = &world.site.host;
-    let Ok(before) = host.shell.status().await else {
+    let Some(epoch) = propose(host, proposal).await? else {
         return Ok(false);
     };
-    if !before.is_consensus_possible || !host.attempt(proposal).await?.succeeded {
-        return Ok(false);
-    }
 
     let carried = wait::until_polling("the record", START, POLL_INTERVAL, async || {
         let status = host.shell.status().await?;
         let newest = status.governance_proposals.first();
         let Some(open) = newest.filter(|proposal| proposal.state.is_open()) else {
-            ensure!(status.epoch > before.epoch, "{:?}", status.planned_work);
+            ensure!(status.epoch > epoch, "{:?}", status.planned_work);
             return Ok(());
         };
 
