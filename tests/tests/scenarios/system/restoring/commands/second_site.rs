@@ -15,10 +15,15 @@ use super::{
 
 /// Time for a site to notice that the archive has a later timeline.
 const OLD_COPY_TIMEOUT: Duration = Duration::from_secs(30);
+/// For this long, a validator that has started makes empty blocks more often than its chain would.
+const PROBATION_TIME: Duration = Duration::from_secs(15);
 
 /// Restores the archive at a site that wrongly takes the first for lost. Only the growing archive
 /// can show the command otherwise.
-pub(super) async fn restore_beside(world: &mut World) -> anyhow::Result<()> {
+pub(super) async fn restore_beside(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
+    if !dice.one_in(3) {
+        oracle::watch(world, PROBATION_TIME).await?;
+    }
     if !archives_transfer(world).await? {
         return Ok(());
     }

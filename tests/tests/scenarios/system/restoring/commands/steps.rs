@@ -103,7 +103,7 @@ impl Step {
             Self::Backup => storage::scheduled_backup(world, dice).await,
             Self::Rehearse => rehearsal::check_spoiled_copies(world, dice).await,
             Self::StartOver => storage::start_over(world, dice).await,
-            Self::RestoreBesideLiveSite => Box::pin(second_site::restore_beside(world)).await,
+            Self::RestoreBesideLiveSite => Box::pin(second_site::restore_beside(world, dice)).await,
             Self::DisownSecondSite => Box::pin(second_site::disown(world, dice)).await,
             Self::StopNode if is_managed => managed::stop_node(world, dice).await,
             Self::StopNode => by_hand::stop_node(world, dice).await,
