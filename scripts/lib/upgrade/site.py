@@ -111,6 +111,8 @@ class Site:
         }
         if self.is_unraised:
             settings["GENESIS_TEMPLATE_FILE"] = str(self.template)
+            # This is no development chain, so its nodes serve no follower by default.
+            settings["NODE_ENV"] = "SERVE_FOLLOWERS=true"
 
         self._spawn("registry", release, ["registry", "serve"], settings)
         self.wait("the registry", status)
