@@ -114,11 +114,17 @@ fn replenish(view: PlanContext<'_>, limits: SpareLimits, plan: &mut Plan) {
     } = view;
     let wanted = observed.rules.spare_node_count;
 
+    // An upgrade may be the remedy for a spare's obstacle, and a new node would only hold it up.
+    let needed_for_seats = candidates_needed_for_seats(desired, observed);
+    let supply = if limits.is_upgrading {
+        observed.candidates.len()
+    } else {
+        vacancies::supply(observed, needed_for_seats)
+    };
+
     // If the seats need more candidates than there are, this plan adds those candidates, and the
     // next plan adds the spares.
-    let needed_for_seats = candidates_needed_for_seats(desired, observed);
-    let Some(have) = vacancies::supply(observed, needed_for_seats).checked_sub(needed_for_seats)
-    else {
+    let Some(have) = supply.checked_sub(needed_for_seats) else {
         return;
     };
 

@@ -238,6 +238,7 @@ fn a_ready_spare_is_upgraded_first_and_a_syncing_one_last() {
         let mut observed = world.observe();
         observed.observed_cluster.candidates[0].readiness_stage = stage.clone();
         observed.upgrade_rollout = upgrade_of(others);
+        observed.spare_limits.is_upgrading = true;
         let restart = |number| PlanAction::Upgrade(UpgradeStep::Restart(NodeId::numbered(number)));
         let expected = Vec::from_iter(next.map(restart));
         assert_eq!(actions(&world, &observed), expected, "{stage:?}");
