@@ -63,8 +63,8 @@ pub(crate) fn is_barred(state: &KernelState, key: &PublicKey) -> bool {
 /// Returns whether a key would regain a right if its record were dropped. Such a record must stay:
 /// a former validator without one is admitted, and may get a seat.
 pub(crate) fn is_kept_out_by_record(state: &KernelState, record: &NodeRecord) -> bool {
-    let is_removed_former_validator =
-        state.membership.has_named(&record.public_key) && state.has_lost_admission(record);
+    let is_removed_former_validator = state.membership.has_named_since_restart(&record.public_key)
+        && state.has_lost_admission(record);
     record.seat_approval == SeatApproval::Revoked || is_removed_former_validator
 }
 
