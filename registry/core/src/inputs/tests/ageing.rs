@@ -194,12 +194,11 @@ impl<'a> Deployment<'a> {
     }
 }
 
-#[test]
-fn more_drains_than_the_registry_has_records_leave_only_the_newest_stopped_nodes() {
+/// Drains the oldest validator so often, and checks that only the newest stopped nodes are left.
+fn drain_repeatedly(drains: u64) {
     let mut disk = disk();
     let mut deployment = Deployment::start(&mut disk);
 
-    let drains = MAX_NODES_KNOWN as u64 + 10;
     for number in 1..=drains {
         deployment.drain(number);
 
@@ -229,6 +228,20 @@ fn more_drains_than_the_registry_has_records_leave_only_the_newest_stopped_nodes
     let now = deployment.life.at.monotonic_now;
     let core = &mut deployment.life.core;
     assert!(core.nodes().frontier(now, signed, request).is_ok());
+}
+
+#[test]
+fn hundreds_of_drains_leave_only_the_newest_stopped_nodes() {
+    drain_repeatedly(200);
+}
+
+mod system {
+    use super::*;
+
+    #[test]
+    fn more_drains_than_the_registry_has_records_leave_only_the_newest_stopped_nodes() {
+        drain_repeatedly(MAX_NODES_KNOWN as u64 + 10);
+    }
 }
 
 #[test]
