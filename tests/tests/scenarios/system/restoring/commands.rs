@@ -91,36 +91,36 @@ async fn search(fixed_seed: u64) -> anyhow::Result<()> {
     })
 }
 
-// Release 0.6 breaks a law with each of these seeds. Choose new ones when the draws change.
+// Release 0.7 breaks a law with each of these seeds. Choose new ones when the draws change.
 
-/// Repeats a restore to an earlier block after a reboot.
+/// Restores, rotates the join token, and boots the old validator. `scripts/search.sh` selects this
+/// test by its name.
 #[tokio::test]
 async fn first_seed() -> anyhow::Result<()> {
-    search(351).await
+    search(4_041).await
 }
 
-/// Takes a scheduled backup while a chain without its first blocks is being restored.
 #[tokio::test]
-async fn invariants_hold_when_a_scheduled_backup_runs_while_a_chain_without_early_blocks_is_restored()
--> anyhow::Result<()> {
-    search(1_618).await
+async fn owners_restart_by_hand_and_their_old_validator_boots() -> anyhow::Result<()> {
+    search(53).await
 }
 
-/// Disowns the timeline of a site that runs, and then restores a single backup beside the archive.
 #[tokio::test]
-async fn invariants_hold_when_the_running_chain_branch_is_disowned_and_a_single_backup_is_restored()
--> anyhow::Result<()> {
-    search(130).await
+async fn a_chain_without_its_first_blocks_is_restored_three_times() -> anyhow::Result<()> {
+    search(16).await
 }
 
-/// Boots a revoked validator from a snapshot.
 #[tokio::test]
-async fn invariants_hold_when_a_revoked_validator_boots_from_a_snapshot() -> anyhow::Result<()> {
-    search(9).await
+async fn a_second_site_restores_a_live_chain_with_rare_blocks() -> anyhow::Result<()> {
+    search(3_978).await
 }
 
-/// Restores again while the old blocks are only on superseded disks.
 #[tokio::test]
-async fn fifth_seed() -> anyhow::Result<()> {
-    search(13_151).await
+async fn the_validator_stops_while_its_successor_starts() -> anyhow::Result<()> {
+    search(10_750).await
+}
+
+#[tokio::test]
+async fn owners_found_a_successor_after_the_first_states_have_expired() -> anyhow::Result<()> {
+    search(33).await
 }
