@@ -6,14 +6,15 @@ use anyhow::{Context, ensure};
 use axolotl_common::registry_api::{NodeStatus, RuntimeInfo};
 use axolotl_tests::{
     Dice,
+    cluster::START,
     followers::genesis_hash,
     ports::free_port,
     processes::{self, Signal},
 };
 
 use super::{
-    deployment::NODE_SETTINGS, old_machines, oracle, past, request::Request, restores, storage,
-    world::World,
+    deployment::NODE_SETTINGS, old_machines, oracle, past, request::Request, restores, steps,
+    storage, world::World,
 };
 
 /// The name of the follower's job and data directory.
@@ -39,7 +40,8 @@ pub(super) async fn create(world: &mut World, dice: &mut Dice) -> anyhow::Result
         return Ok(());
     }
 
-    ensure!(oracle::transfer(world, 3).await?, "the new chain is stuck");
+    ensure!(steps::await_service(world, START).await?, "no chain");
+    oracle::transfer(world, 2).await?;
     storage::back_up(world, "--state-only", None).await?;
     let state = world.backups.last().context("no backup")?.path.clone();
     restores::lose_home(world).await?;
