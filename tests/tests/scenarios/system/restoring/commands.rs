@@ -91,13 +91,13 @@ async fn search(fixed_seed: u64) -> anyhow::Result<()> {
     })
 }
 
-// Release 0.7 breaks a law with each of these seeds. Choose new ones when the draws change.
+// These seeds draw disasters that release 0.7 mishandled. Choose new ones when the draws change.
 
 /// Restores, rotates the join token, and boots the old validator. `scripts/search.sh` selects this
 /// test by its name.
 #[tokio::test]
 async fn first_seed() -> anyhow::Result<()> {
-    search(4_041).await
+    search(118).await
 }
 
 #[tokio::test]
