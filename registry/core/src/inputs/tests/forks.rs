@@ -10,7 +10,7 @@ fn a_fork_that_the_genesis_schedules_is_in_force_only_from_its_time_on() {
     const OSAKA_TIME: u64 = 5_000;
     let mut config = chain_config(7);
     config["osakaTime"] = json!(OSAKA_TIME);
-    let template = json!({ "config": config, "axolotl": { "maxLogBytes": 1 << 20 } });
+    let template = json!({ "config": config, "axolotl": { "maxLogBytes": 8 << 20 } });
     let settings = CoreSettings {
         genesis_template: GenesisTemplate::parse(template.to_string().as_bytes()).unwrap(),
         ..settings()
