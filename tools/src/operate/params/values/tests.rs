@@ -33,7 +33,7 @@ fn an_invalid_assignment_is_rejected_with_its_cause() {
         ("gas-limit=1 gas-limit=2", "named twice"),
         ("gas-limit=-1", "expected a whole number"),
         ("max-code-bytes=", "expected a size"),
-        ("min-block-interval=5", "expected a duration"),
+        ("min-block-interval=5", "expected a time with its unit"),
         ("min-block-interval=5us", "finer than a millisecond"),
         ("base-fee-floor=19ether", "less than 2^64"),
         ("permissions=off", "cannot be switched off"),
