@@ -348,7 +348,8 @@ fn stage_of(
         // A node that began to vote just in time may finish its proof: a rollback waits for
         // nothing, and could cost the quorum.
         let deadline = clock.started_at + upgrade.turn_timeout();
-        let is_finishing_proof = since < deadline && now < proven_from + MIN_VOTING_TIME;
+        let is_finishing_proof =
+            since < deadline && now < proven_from + proof_timeout(state, proven_from);
         if now < deadline || is_finishing_proof {
             return UpgradeTurnStage::Votes { proven_from };
         }
@@ -363,6 +364,26 @@ fn stage_of(
     } else {
         UpgradeTurnStage::Failed(Setback::ReleaseHangs { seconds })
     }
+}
+
+/// Returns how long after `from` a node that says it votes may still lack its proof.
+///
+/// Unless a quorum has voted without it, the cause may be that other validators have failed. Their
+/// last heartbeats still promise a quorum, so wait until such a failure would be known. The release
+/// would otherwise get the blame, and a validator that works would be restarted during the outage.
+fn proof_timeout(state: &KernelState, from: Now) -> Duration {
+    let have_others_voted = state.membership.chain().is_some_and(|chain| {
+        let set = &chain.validators_in_force;
+        let has_voted = |key| last_vote(state, key).is_some_and(|at| at >= from);
+        let keys = set.members().iter().map(|member| &member.public_key);
+        keys.filter(|key| has_voted(*key)).count() >= set.quorum()
+    });
+    if have_others_voted {
+        return MIN_VOTING_TIME;
+    }
+
+    // A validator with a hung disk goes on reporting for a while, and only then counts as silent.
+    2 * state.rules.timings.unhealthy_after_silence
 }
 
 /// Returns whether peers received a vote of the node at `from` or later. A node without a seat only
