@@ -9,7 +9,7 @@ use alloy_primitives::B256;
 use axolotl_common::Hash;
 use axolotl_jsonrpc::{error::RpcError, reasons::HISTORY_UNAVAILABLE};
 use axolotl_service::http_client;
-use humantime::format_rfc3339_seconds;
+use axolotl_userfile::time::format_rfc3339_seconds;
 use reqwest::StatusCode;
 
 use crate::reply::Refused;

@@ -16,7 +16,7 @@ use axolotl_common::{
         NodeSelfStatus, Notice, ValidatorView,
     },
 };
-use humantime::format_rfc3339_seconds;
+use axolotl_userfile::time::format_rfc3339_seconds;
 use tokio::sync::watch;
 
 use crate::{
@@ -88,8 +88,7 @@ fn observe(health: &NodeHealthSources, status: &NodeSelfStatus) -> NodeObservati
         unfit_to_vote_reason: status.unfit_to_vote_reason.clone(),
         chain_halt: status.chain_halt.as_deref().cloned(),
         disk: disk_space(node.data_dir.path()),
-        due_tls_certificate_expiry: certificate_expiry
-            .map(|end| format_rfc3339_seconds(end).to_string()),
+        due_tls_certificate_expiry: certificate_expiry.map(|end| format_rfc3339_seconds(end)),
         registry_call_error: outlook.last_failure,
         chain_view: ChainView {
             is_follower: evidence.is_follower,

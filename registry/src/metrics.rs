@@ -520,7 +520,7 @@ impl RegistryTimeSeries {
 
     fn set_oldest_heartbeat_age(&self, status: &StatusResponse, now: SystemTime) {
         let heartbeat_age = |node: &NodeStatus| {
-            let last_seen = humantime::parse_rfc3339(&node.last_heartbeat_at).ok()?;
+            let last_seen = axolotl_userfile::time::parse_rfc3339(&node.last_heartbeat_at).ok()?;
             now.duration_since(last_seen).ok()
         };
         let oldest = status

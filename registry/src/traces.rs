@@ -66,7 +66,7 @@ impl JoinTracker {
 
     /// Processes an event, and returns the spans that end with it.
     fn follow(&mut self, event: &Event) -> Vec<TraceSpan> {
-        let Ok(at) = humantime::parse_rfc3339(&event.time) else {
+        let Ok(at) = axolotl_userfile::time::parse_rfc3339(&event.time) else {
             return Vec::new();
         };
         let code = event.code.as_str();

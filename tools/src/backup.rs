@@ -539,7 +539,7 @@ impl BackupJob {
 
         loop {
             if !wait.is_zero() {
-                let due = humantime::format_rfc3339_seconds(SystemTime::now() + wait);
+                let due = axolotl_userfile::time::format_rfc3339_seconds(SystemTime::now() + wait);
                 output::note(&format!("Next backup at {due}"));
                 sleep(wait).await;
             }

@@ -752,7 +752,7 @@ fn state_name(state: NodeState) -> &'static str {
 /// Formats how long ago an RFC 3339 time was, in whole units.
 fn format_age(time: &str, now: SystemTime) -> String {
     // The registry reports 1970 for a node that it has never heard from.
-    let Some(time) = humantime::parse_rfc3339_weak(time)
+    let Some(time) = axolotl_userfile::time::parse_rfc3339(time)
         .ok()
         .filter(|time| *time > SystemTime::UNIX_EPOCH)
     else {
@@ -797,7 +797,7 @@ mod tests {
     }
 
     fn now() -> SystemTime {
-        humantime::parse_rfc3339_weak("2026-01-01T00:02:05Z").unwrap()
+        axolotl_userfile::time::parse_rfc3339("2026-01-01T00:02:05Z").unwrap()
     }
 
     #[test]

@@ -171,7 +171,7 @@ pub(super) async fn transact(
         show(&args.output, &facts, &document)?;
         bail!(
             "no receipt after {}: is the chain making blocks (`axolotl status`)? {}",
-            humantime::format_duration(args.receipt_timeout),
+            axolotl_userfile::time::format_duration(args.receipt_timeout),
             describe_accepted(&node.redacted_url(), signed.hash, nonce)
         );
     };

@@ -179,7 +179,8 @@ async fn registry_status(State(world): State<Shared>) -> Response {
     let world = world.lock();
     let now = SystemTime::now();
     // Some minutes and a half ago: the whole minutes do not change while a test runs.
-    let seen = humantime::format_rfc3339_seconds(now - std::time::Duration::from_secs(630));
+    let seen =
+        axolotl_userfile::time::format_rfc3339_seconds(now - std::time::Duration::from_secs(630));
     let nodes: BTreeMap<String, Value> = (1..=4u8)
         .map(|number| {
             let k = u16::from(number);

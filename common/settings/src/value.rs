@@ -4,9 +4,9 @@ use std::{
     fmt::Display, net::IpAddr, ops::RangeInclusive, path::PathBuf, str::FromStr, time::Duration,
 };
 
+use axolotl_userfile::time::format_duration;
 use axolotl_userfile::value;
 use clap::builder::{OsStringValueParser, TypedValueParser, ValueParser};
-use humantime::format_duration;
 
 /// A type that clap can store as a parsed value.
 pub trait Parsed: Clone + Send + Sync + 'static {}

@@ -29,8 +29,8 @@ use axolotl_settings::{
     path::is_pipe,
     plan, value,
 };
+use axolotl_userfile::time::format_duration;
 use clap::{ArgAction, Args};
-use humantime::format_duration;
 use reqwest::Url;
 
 use crate::archiver::ArchiverCommand;

@@ -137,7 +137,7 @@ impl AlertSender {
     /// Returns the body of an alert, with a new id.
     pub(super) fn body(&self, alert: &Alert) -> Vec<u8> {
         let id = hex::encode(random_bytes::<16>());
-        let time = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
+        let time = axolotl_userfile::time::format_rfc3339_millis(SystemTime::now());
         message::body(self.settings.format, &id, &time, alert)
     }
 

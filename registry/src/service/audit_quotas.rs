@@ -68,7 +68,8 @@ impl QuotaUsage {
 
     fn has_expired_entry(&self, now: SystemTime) -> bool {
         let oldest = self.entry_bytes.first_key_value();
-        let time = oldest.and_then(|(key, _)| humantime::parse_rfc3339(&key.event_time).ok());
+        let time =
+            oldest.and_then(|(key, _)| axolotl_userfile::time::parse_rfc3339(&key.event_time).ok());
         time.is_some_and(|time| time + LIFETIME < now)
     }
 }

@@ -12,7 +12,7 @@ fn event(second: u64, code: &str, node: Option<u64>, data: Value) -> Event {
     let time = SystemTime::UNIX_EPOCH + Duration::from_secs(second);
     Event {
         id: second,
-        time: humantime::format_rfc3339_millis(time).to_string(),
+        time: axolotl_userfile::time::format_rfc3339_millis(time),
         kind: EventKind::Decision,
         node: node.map(NodeId::numbered),
         actor: None,

@@ -73,7 +73,7 @@ pub fn note(text: &str) {
 /// Formats a time of the chain in UTC.
 pub fn time_text(time: std::time::SystemTime) -> String {
     let latest = std::time::UNIX_EPOCH + Duration::from_secs(MAX_RFC3339_SECONDS);
-    humantime::format_rfc3339_seconds(time.min(latest)).to_string()
+    axolotl_userfile::time::format_rfc3339_seconds(time.min(latest))
 }
 
 /// Options of the look of a text.

@@ -141,7 +141,7 @@ fn template(args: &TemplateArgs, chain_id: u64) -> anyhow::Result<Value> {
         axolotl["timing"]["sealVetoMs"] = veto.into();
         output::note(&format!(
             "warning: with this --empty-block-interval, recovering from silent validators takes at least {} (sealVetoMs)",
-            humantime::format_duration(Duration::from_millis(veto))
+            axolotl_userfile::time::format_duration(Duration::from_millis(veto))
         ));
     }
 

@@ -100,7 +100,7 @@ impl InspectArgs {
 pub(crate) fn block_time(timestamp: u64) -> String {
     /// The end of the year 9999.
     const MAX_TIMESTAMP: u64 = 253_402_300_799;
-    humantime::format_rfc3339_seconds(
+    axolotl_userfile::time::format_rfc3339_seconds(
         UNIX_EPOCH + Duration::from_secs(timestamp.min(MAX_TIMESTAMP)),
     )
     .to_string()

@@ -205,7 +205,7 @@ pub(super) fn pass(session: &ArchiveSession, line: &TimelineAncestry, end: Heigh
     let scrub = session.scrub(line, &read);
 
     // The pass verifies the archive only if every finding could be recorded.
-    let started_at = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+    let started_at = axolotl_userfile::time::format_rfc3339_seconds(SystemTime::now());
     let is_complete = Cell::new(true);
     let outcome = scrub.pass(
         end,

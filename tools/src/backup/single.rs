@@ -83,7 +83,7 @@ impl Manifest {
     ) -> Self {
         Self {
             directory_name: name,
-            started_at_rfc3339: humantime::format_rfc3339_millis(started).to_string(),
+            started_at_rfc3339: axolotl_userfile::time::format_rfc3339_millis(started),
             chain_id: spec.chain.id.0,
             genesis_hash: spec.chain.genesis_hash,
             summary,

@@ -356,7 +356,7 @@ async fn resolve(host: &str, timeout: Duration) -> Result<Vec<IpAddr>, Observati
     let found = tokio::time::timeout(timeout, axolotl_service::dns::lookup(host)).await;
     let addresses: Vec<IpAddr> = match found {
         Err(_) => {
-            let limit = humantime::format_duration(timeout);
+            let limit = axolotl_userfile::time::format_duration(timeout);
             return Err(ObservationError::new(anyhow::anyhow!(
                 "no response within {limit}"
             )));

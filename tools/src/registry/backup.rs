@@ -211,7 +211,7 @@ pub async fn restore(
          refuse it until it takes over. Only if the old registry is permanently lost, run `axolotl \
          registry take-over`.\n",
         data_dir.display(),
-        humantime::format_duration(age)
+        axolotl_userfile::time::format_duration(age)
     ))
 }
 

@@ -339,7 +339,7 @@ impl RestoreReport {
             "{} at {} ({} ago)",
             self.last_kept_block.height,
             self.last_kept_block.block_time,
-            humantime::format_duration(age)
+            axolotl_userfile::time::format_duration(age)
         );
 
         let mut lines = vec![

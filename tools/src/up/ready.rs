@@ -281,7 +281,7 @@ fn timeout_text(
     status: Option<&StatusResponse>,
     problems: &[(String, String)],
 ) -> String {
-    let timeout = humantime::format_duration(args.startup_timeout);
+    let timeout = axolotl_userfile::time::format_duration(args.startup_timeout);
     let mut lines = vec![format!("not ready after {timeout}:")];
     lines.extend(status.map(|status| format!("  {}", progress(status))));
     lines.extend(problems.iter().map(|(_, text)| format!("  {text}")));

@@ -81,7 +81,7 @@ impl StagingDir {
     /// Commits to moving the staged data into place. The marker file holds the current time, which
     /// names the directory that receives the replaced data.
     pub(crate) fn mark_ready(&self) -> anyhow::Result<()> {
-        let time = humantime::format_rfc3339_millis(SystemTime::now()).to_string();
+        let time = axolotl_userfile::time::format_rfc3339_millis(SystemTime::now());
         Ok(write_atomic(
             &self.0.join(READY),
             time.replace(['-', ':'], "").as_bytes(),

@@ -13,8 +13,8 @@ use axolotl_client::{
 };
 use axolotl_registry::runtime::ProcessHandle;
 use axolotl_service::{http_client::TlsTrust, log_files};
+use axolotl_userfile::time::format_duration;
 use futures::future::join_all;
-use humantime::format_duration;
 use rustix::process::Signal;
 use tokio::{
     io::AsyncReadExt,

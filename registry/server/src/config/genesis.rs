@@ -22,8 +22,8 @@ use axolotl_registry_core::OperatorWarning;
 use axolotl_service::user_file;
 use axolotl_settings::{ConfigurationFaults, marks::InputFileMark, path::is_pipe, value};
 use axolotl_storage::genesis_file::{is_large, staged::stage};
+use axolotl_userfile::time::format_duration;
 use clap::Args;
-use humantime::format_duration;
 
 use super::MIN_INTERVAL;
 

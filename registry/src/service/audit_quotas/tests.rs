@@ -9,7 +9,7 @@ use super::*;
 fn entry(id: u64, actor: &str, status: u16, time: SystemTime) -> Event {
     Event {
         id,
-        time: humantime::format_rfc3339_millis(time).to_string(),
+        time: axolotl_userfile::time::format_rfc3339_millis(time),
         kind: EventKind::Decision,
         node: None,
         actor: Some(actor.to_owned()),

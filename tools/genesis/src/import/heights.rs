@@ -144,7 +144,7 @@ impl OldHead {
     /// know that it is behind, so only this time can show the operator that the head is stale.
     pub(super) fn time_text(&self) -> String {
         let time = UNIX_EPOCH + Duration::from_secs(self.seconds().min(MAX_SHOWN_TIME));
-        humantime::format_rfc3339_seconds(time).to_string()
+        axolotl_userfile::time::format_rfc3339_seconds(time)
     }
 }
 

@@ -78,7 +78,7 @@ fn headline(status: &NodeSelfStatus, now: SystemTime) -> String {
     format!(
         "{position}, quorum {}; the last block is {} old",
         view.quorum,
-        humantime::format_duration(age)
+        axolotl_userfile::time::format_duration(age)
     )
 }
 

@@ -396,7 +396,7 @@ async fn await_ready(
             Instant::now() < deadline,
             "not ready after {}:\n  {}\n{}\nThe containers keep running. Run this command again to keep waiting, or `axolotl \
              down --docker` to stop them.",
-            humantime::format_duration(args.startup_timeout),
+            axolotl_userfile::time::format_duration(args.startup_timeout),
             problems.join("\n  "),
             log_tail(&project.container("registry"))
         );
