@@ -254,7 +254,7 @@ fn stop_hung_instances(view: PlanContext<'_>, plan: &mut Plan) {
             continue;
         };
 
-        let stop_at = hung_since + 2 * view.observed.rules.timings.unhealthy_after_silence;
+        let stop_at = hung_since + view.observed.rules.timings.patience_with_hung_node();
         if view.now < stop_at {
             plan.replan_by(stop_at);
         } else {

@@ -29,6 +29,11 @@ impl Timings {
         min_reachable_time_for_recovery: Duration::from_secs(10),
     };
 
+    /// Returns how long a node may hang before it is stopped.
+    pub fn patience_with_hung_node(self) -> Duration {
+        2 * self.unhealthy_after_silence
+    }
+
     /// Shortens all timers by one factor, which preserves the order in which they expire.
     #[must_use]
     pub fn divided_by(self, divisor: u32) -> Self {

@@ -374,16 +374,16 @@ fn stage_of(
 fn proof_timeout(state: &KernelState, from: Now) -> Duration {
     let have_others_voted = state.membership.chain().is_some_and(|chain| {
         let set = &chain.validators_in_force;
-        let has_voted = |key| last_vote(state, key).is_some_and(|at| at >= from);
-        let keys = set.members().iter().map(|member| &member.public_key);
-        keys.filter(|key| has_voted(*key)).count() >= set.quorum()
+        let members = set.members().iter();
+        let voters = members.filter(|member| has_voted_since(state, &member.public_key, from));
+        voters.count() >= set.quorum()
     });
     if have_others_voted {
         return MIN_VOTING_TIME;
     }
 
     // A validator with a hung disk goes on reporting for a while, and only then counts as silent.
-    2 * state.rules.timings.unhealthy_after_silence
+    MIN_VOTING_TIME.max(state.rules.timings.patience_with_hung_node())
 }
 
 /// Returns whether peers received a vote of the node at `from` or later. A node without a seat only
@@ -391,10 +391,14 @@ fn proof_timeout(state: &KernelState, from: Now) -> Duration {
 fn is_proven(state: &KernelState, node: &Node, from: Now, now: Now) -> bool {
     let key = &node.record.public_key;
     if state.membership.has_or_gets_seat(key) {
-        last_vote(state, key).is_some_and(|at| at >= from)
+        has_voted_since(state, key, from)
     } else {
         now >= from
     }
+}
+
+fn has_voted_since(state: &KernelState, key: &PublicKey, from: Now) -> bool {
+    last_vote(state, key).is_some_and(|at| at >= from)
 }
 
 /// Returns when the last vote of a validator arrived, as confirmed by more peers than may be

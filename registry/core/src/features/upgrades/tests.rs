@@ -82,6 +82,25 @@ fn a_bad_release_is_rolled_back_at_the_first_node() {
 }
 
 #[test]
+fn a_release_is_not_blamed_while_other_validators_fail_unnoticed() {
+    let mut network = Network::new(4);
+    network.upgrade("good", false).unwrap();
+    network.run(LONG, |network| {
+        !network.restarts.is_empty() && network.voting() == 4
+    });
+
+    network.silence(2);
+    network.silence(3);
+    // 13 s: past the turn's deadline, and before the silence is noticed.
+    for _ in 0..52 {
+        network.pass();
+    }
+
+    assert_eq!(network.phase(), Some(UpgradePhase::Upgrading));
+    assert_eq!(network.restarts, [(4, Some("good".to_owned()))]);
+}
+
+#[test]
 fn a_fork_prevents_rollback_to_a_release_that_lacks_it() {
     let mut network = Network::new(4);
     assert_eq!(code(network.activate(100_000)), "fork_unknown");
