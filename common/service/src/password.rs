@@ -54,7 +54,7 @@ pub fn first_line(path: &Path) -> Result<Password, PasswordFault> {
     // Read one byte more than is allowed, in order to detect a line that is too long.
     let limit = MAX_PASSWORD_BYTES + 1;
     let mut line = Zeroizing::new(Vec::with_capacity(limit));
-    let file = user_file::decoded_by_mark(File::open(path)?);
+    let file = user_file::decoded(File::open(path)?);
     BufReader::new(file.take(limit as u64)).read_until(b'\n', &mut line)?;
     if line.len() > MAX_PASSWORD_BYTES {
         return Err(PasswordFault::TooLong);

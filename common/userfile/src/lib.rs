@@ -5,7 +5,6 @@
 //! plain UTF-8 with LF line endings.
 
 pub mod time;
-mod unmarked;
 pub mod value;
 
 use std::{
@@ -20,15 +19,9 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 /// a file named by mistake is refused quickly.
 const MAX_BYTES: u64 = 16 << 20;
 
-/// Returns a reader of UTF-8 without a byte order mark. Line endings are left alone.
+/// Returns a reader of UTF-8 without a byte order mark. The source is UTF-16 only if it starts with
+/// such a mark. Line endings are left alone.
 pub fn decoded<R: Read>(source: R) -> impl Read {
-    decoded_by_mark(unmarked::WithByteOrderMark::new(source))
-}
-
-/// Returns a reader like [`decoded`], but assumes UTF-16 only if there is a byte order mark.
-///
-/// Use this for passwords, whose bytes must stay the same as when they encrypted a key.
-pub fn decoded_by_mark<R: Read>(source: R) -> impl Read {
     // Pass invalid UTF-8 through, so that it causes an error later instead of becoming a
     // replacement character in a password.
     let mut builder = DecodeReaderBytesBuilder::new();
@@ -68,18 +61,25 @@ pub fn read_from(source: impl Read, max_bytes: u64) -> io::Result<String> {
         return Err(too_large(max_bytes));
     }
 
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = valid.split(|byte| *byte == b'\n').count();
-        let why = format!("line {line} is not UTF-8; save the file as UTF-8");
-        io::Error::new(io::ErrorKind::InvalidData, why)
-    })?;
+    let text = String::from_utf8(bytes)
+        .map_err(|error| not_utf_8(&error.as_bytes()[..error.utf8_error().valid_up_to()]))?;
+
+    // UTF-16 without its mark can be valid UTF-8, in which no name or secret would match.
+    if let Some((before, _)) = text.split_once('\0') {
+        return Err(not_utf_8(before.as_bytes()));
+    }
 
     Ok(if text.contains('\r') {
         text.replace("\r\n", "\n").replace('\r', "\n")
     } else {
         text
     })
+}
+
+fn not_utf_8(valid_start: &[u8]) -> io::Error {
+    let line = valid_start.split(|byte| *byte == b'\n').count();
+    let why = format!("line {line} is not UTF-8; save the file as UTF-8");
+    io::Error::new(io::ErrorKind::InvalidData, why)
 }
 
 fn too_large(max_bytes: u64) -> io::Error {

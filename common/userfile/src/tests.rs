@@ -13,8 +13,6 @@ fn text_reads_the_same_in_utf_8_or_utf_16_with_any_line_ending_or_byte_order_mar
         windows.as_bytes().to_vec(),
         units().flat_map(u16::to_le_bytes).collect(),
         units().flat_map(u16::to_be_bytes).collect(),
-        units().skip(1).flat_map(u16::to_le_bytes).collect(),
-        units().skip(1).flat_map(u16::to_be_bytes).collect(),
     ] {
         assert_eq!(read_from(&bytes[..], 100).unwrap(), clean, "{bytes:x?}");
     }
@@ -26,13 +24,21 @@ fn text_reads_the_same_in_utf_8_or_utf_16_with_any_line_ending_or_byte_order_mar
 #[test]
 fn a_password_without_a_byte_order_mark_is_read_unchanged() {
     let password = "a\0b\0";
-    let read = io::read_to_string(decoded_by_mark(password.as_bytes()));
+    let read = io::read_to_string(decoded(password.as_bytes()));
     assert_eq!(read.unwrap(), password);
 }
 
 #[test]
+fn utf_16_without_its_mark_is_refused() {
+    for bytes in [b"a\0b\0", b"\0a\0b"] {
+        let error = read_from(&bytes[..], 100).unwrap_err().to_string();
+        assert_eq!(error, "line 1 is not UTF-8; save the file as UTF-8");
+    }
+}
+
+#[test]
 fn other_encodings_and_large_files_are_refused() {
-    for bytes in [&b"a\nt\xean"[..], b"\xef\xbb\xbfa\nt\xean"] {
+    for bytes in [&b"a\nt\xean"[..], b"\xef\xbb\xbfa\nt\xean", b"a\nb\0c\0"] {
         let error = read_from(bytes, 100).unwrap_err().to_string();
         assert!(error.starts_with("line 2 is not UTF-8"), "{error}");
     }

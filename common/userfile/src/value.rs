@@ -2,19 +2,61 @@
 
 use std::time::Duration;
 
-/// Parses a duration with its unit, in any letter case. The unit `M` is refused: it means minutes
-/// to some readers, and months to others.
+use jiff::{Span, fmt::friendly::SpanParser};
+
+use crate::time::DAY_SECS;
+
+/// A month is 30.44 days and a year 365.25, as in systemd. Stored settings depend on these lengths.
+const MONTH_SECS: u64 = 2_630_016;
+const YEAR_SECS: u64 = 31_557_600;
+
+/// Parses a duration such as `1h 30m` or `7days`, in any letter case. Only `0` needs no unit.
+///
+/// What readers take in two ways is refused: `30M` is minutes or months, and `1,500s` is a second
+/// and a half or 25 minutes.
 ///
 /// # Errors
 /// When the text is not such a duration. The error describes the expected form.
 pub fn duration(text: &str) -> Result<Duration, &'static str> {
+    const EXPECTED: &str = "expected a time with its unit, such as 5s or 250ms";
+
+    let text = text.trim();
+    if text == "0" {
+        return Ok(Duration::ZERO);
+    }
+
     let mut units = text.split(|c: char| !c.is_alphabetic());
     if units.any(|unit| unit == "M") {
         return Err("the unit M is ambiguous; write m for minutes, or months");
     }
+    if text.contains(',') {
+        return Err("a comma in a time is ambiguous; write 1.5s or 1500ms");
+    }
 
-    humantime::parse_duration(&text.trim().to_lowercase())
-        .map_err(|_| "expected a time with its unit, such as 5s or 250ms")
+    let span = SpanParser::new().parse_span(text.to_ascii_lowercase());
+    span.ok().as_ref().and_then(length_of).ok_or(EXPECTED)
+}
+
+/// Returns the length of a span that starts at no particular date, or `None` if it is negative.
+fn length_of(span: &Span) -> Option<Duration> {
+    let units: [(i64, Duration); 10] = [
+        (span.get_years().into(), Duration::from_secs(YEAR_SECS)),
+        (span.get_months().into(), Duration::from_secs(MONTH_SECS)),
+        (span.get_weeks().into(), Duration::from_secs(7 * DAY_SECS)),
+        (span.get_days().into(), Duration::from_secs(DAY_SECS)),
+        (span.get_hours().into(), Duration::from_hours(1)),
+        (span.get_minutes(), Duration::from_mins(1)),
+        (span.get_seconds(), Duration::from_secs(1)),
+        (span.get_milliseconds(), Duration::from_millis(1)),
+        (span.get_microseconds(), Duration::from_micros(1)),
+        (span.get_nanoseconds(), Duration::from_nanos(1)),
+    ];
+
+    // jiff limits each unit to 20,000 years, so the sum cannot overflow.
+    let nanos = units
+        .into_iter()
+        .map(|(count, unit)| Some(u128::try_from(count).ok()? * unit.as_nanos()));
+    nanos.sum::<Option<u128>>().map(Duration::from_nanos_u128)
 }
 
 /// Parses a whole number: decimal, or hexadecimal with `0x` as a genesis and JSON-RPC show it.
@@ -67,6 +109,49 @@ pub fn size(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_duration_has_its_value_in_every_unit() {
+        let cases = [
+            ("0", 0),
+            ("0ms", 0),
+            ("500ms", 500),
+            ("2000us", 2),
+            ("3000000ns", 3),
+            ("1.5s", 1_500),
+            ("1m30s", 90_000),
+            ("30 min", 1_800_000),
+            ("1.5h", 5_400_000),
+            ("36h", 129_600_000),
+            ("1day 2h", 93_600_000),
+            ("7days", 604_800_000),
+            ("2weeks", 1_209_600_000),
+            ("1month", 2_630_016_000),
+            ("1year", 31_557_600_000),
+            ("1year 2months 3days 4h 5m 6s 7ms", 37_091_538_007),
+        ];
+        for (text, millis) in cases {
+            assert_eq!(duration(text), Ok(Duration::from_millis(millis)), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_duration_that_is_ambiguous_negative_or_endless_is_refused() {
+        for text in [
+            "",
+            "s",
+            "1,500s",
+            "1 500ms",
+            "1:30",
+            "PT30S",
+            "-5s",
+            "5s ago",
+            "5s later",
+            "18446744073709551615s",
+        ] {
+            assert!(duration(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn a_list_has_the_same_entries_with_any_separator() {
