@@ -137,7 +137,6 @@ x-other-settings: &other-settings
   DATA_DIR: ${DATA_DIR:-}
   DISK_FULL_EXIT_CODE: ${DISK_FULL_EXIT_CODE:-}
   DOCKER_HOSTS: ${DOCKER_HOSTS:-}
-  DOCKER_JOIN_VOLUME: ${DOCKER_JOIN_VOLUME:-}
   DOCKER_NAME_PREFIX: ${DOCKER_NAME_PREFIX:-}
   END_MESSAGE_FILE: ${END_MESSAGE_FILE:-}
   FOLLOW: ${FOLLOW:-}
@@ -312,7 +311,7 @@ services:
     ports: ["127.0.0.1:${REGISTRY_PORT:-9090}:9090"]
     healthcheck:
       <<: *healthcheck
-      test: ["CMD", "/bin/axolotl-registry", "health", "--ready"]
+      test: ["CMD", "/bin/axolotl", "registry", "health", "--ready"]
 
   gateway:
     <<: *hardening

@@ -11,6 +11,7 @@ WORKDIR /source
 COPY . .
 # As in .cargo/config.toml: static programs, in a directory named after the machine's target.
 # A compiler takes up to 1.5 GB, and Docker Desktop gives its VM every core but only half of the memory.
+# The Compose file and the commands of release 0.7 run the link `axolotl-registry` in these images.
 RUN jobs=$(($(sed -n 's/^MemAvailable: *\([0-9]*\) kB/\1/p' /proc/meminfo) / 1500000)) \
     && jobs=$((jobs < 1 ? 1 : jobs < $(nproc) ? jobs : $(nproc))) \
     && cargo build --jobs "$jobs" --release --locked --bin axolotl \
@@ -50,6 +51,6 @@ ENV BIND_ADDR=0.0.0.0 DATA_DIR=/data RUNTIME=docker PATH=/bin
 USER 65532:65532
 WORKDIR /data
 EXPOSE 9090
-HEALTHCHECK --interval=30s --timeout=5s --retries=3 CMD ["/bin/axolotl-registry", "health", "--ready"]
-ENTRYPOINT ["/bin/axolotl-registry"]
+HEALTHCHECK --interval=30s --timeout=5s --retries=3 CMD ["/bin/axolotl", "registry", "health", "--ready"]
+ENTRYPOINT ["/bin/axolotl", "registry"]
 CMD ["serve"]
