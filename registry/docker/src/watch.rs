@@ -8,6 +8,7 @@ use std::{
 };
 
 use axolotl_registry_core::instance::{Instance, InstanceOrigin, ListedInstance, RuntimeChange};
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use bollard::{models::EventMessage, query_parameters::EventsOptions};
 use futures::StreamExt;
 use tokio::{
@@ -23,9 +24,11 @@ use super::{
 };
 use axolotl_common::registry_api::RuntimeInfo;
 
-/// The back-off before reconnecting to the engine starts here, and doubles up to the maximum.
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// The pauses before reconnecting to the engine.
+const RECONNECT_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(100))
+    .with_max_delay(Duration::from_secs(5))
+    .without_max_times();
 /// Delay between subscribing to events and listing all containers: what happened before the engine
 /// took the subscription is in the list, what happens after comes as an event.
 const RELIST_DELAY: Duration = Duration::from_millis(250);
@@ -47,7 +50,7 @@ pub(super) async fn run(inner: Arc<DockerRuntimeState>, changes: mpsc::Sender<Ru
         first_event_at_ns: 0,
         newest_event_at_ns: 0,
         recent_events: RecentEvents::default(),
-        reconnect_backoff: MIN_BACKOFF,
+        reconnect_backoff: RECONNECT_BACKOFF.build(),
     };
 
     let follow = async {
@@ -57,10 +60,12 @@ pub(super) async fn run(inner: Arc<DockerRuntimeState>, changes: mpsc::Sender<Ru
                 .runtime_state
                 .is_event_stream_broken
                 .store(true, Ordering::Relaxed);
-            let pause = watcher.reconnect_backoff;
+            let pause = watcher
+                .reconnect_backoff
+                .next()
+                .expect("the back-off has no end");
             tracing::debug!(%error, "retrying the Docker engine in {pause:?}");
             sleep(pause).await;
-            watcher.reconnect_backoff = MAX_BACKOFF.min(pause * 2);
         }
     };
 
@@ -79,7 +84,7 @@ struct DockerEventWatcher {
     /// Time of the newest event that was handled, or 0 if no past events are to be requested.
     newest_event_at_ns: i64,
     recent_events: RecentEvents,
-    reconnect_backoff: Duration,
+    reconnect_backoff: ExponentialBackoff,
 }
 
 /// The recently handled events, as (time, container id, action). The engine sends them again after
@@ -166,7 +171,7 @@ impl DockerEventWatcher {
                 },
                 () = &mut relist_timer, if !has_requested_listing => {
                     has_requested_listing = true;
-                    self.reconnect_backoff = MIN_BACKOFF;
+                    self.reconnect_backoff = RECONNECT_BACKOFF.build();
                     self.runtime_state.is_event_stream_broken.store(false, Ordering::Relaxed);
                     self.report(RuntimeChange::Relist).await;
                 }

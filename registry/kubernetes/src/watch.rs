@@ -3,6 +3,7 @@
 use std::{pin::pin, sync::Arc, time::Duration};
 
 use axolotl_registry_core::instance::RuntimeChange;
+use backon::{BackoffBuilder, ExponentialBuilder};
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, WatchEvent, WatchParams};
@@ -17,9 +18,11 @@ use super::{
     observe,
 };
 
-/// Bounds of the back-off before the API server is asked again. It doubles after each failure.
-const MIN_BACK_OFF: Duration = Duration::from_millis(100);
-const MAX_BACK_OFF: Duration = Duration::from_secs(5);
+/// The pauses before the API server is asked again.
+const RETRY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(100))
+    .with_max_delay(Duration::from_secs(5))
+    .without_max_times();
 /// The API server ends a watch after this time; the next one continues where it ended.
 const WATCH_TIMEOUT_S: u32 = 30;
 /// Time after which a watch that the API server has not ended counts as broken.
@@ -28,19 +31,19 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(WATCH_TIMEOUT_S as u64 + 5
 /// Reports changes of pods until the receiver of `changes` is dropped.
 pub(super) async fn run(inner: Arc<KubernetesRuntimeState>, changes: mpsc::Sender<RuntimeChange>) {
     let follow_with_retries = async {
-        let mut pause = MIN_BACK_OFF;
+        let mut backoff = RETRY_BACKOFF.build();
         loop {
             let mut version = None;
             let error = follow(&inner, &changes, &mut version).await;
 
             // A version shows that the listing succeeded, so the back-off starts over.
             if version.is_some() {
-                pause = MIN_BACK_OFF;
+                backoff = RETRY_BACKOFF.build();
             }
 
+            let pause = backoff.next().expect("the back-off has no end");
             tracing::debug!(%error, "the API server is asked again in {pause:?}");
             sleep(pause).await;
-            pause = MAX_BACK_OFF.min(pause * 2);
         }
     };
     tokio::select! {

@@ -14,17 +14,20 @@ use std::{
 
 use axolotl_common::{registry_api::ArchiverReport, text::printable};
 use axolotl_registry::service::{Registry, ServiceError};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, BufReader},
     process::{ChildStderr, Command},
     time::{sleep, timeout},
 };
 
-/// Delay of the first restart; it doubles with each further one.
-const FIRST_BACKOFF: Duration = Duration::from_millis(500);
 /// Longest delay of a restart. It is short because no blocks are backed up meanwhile. A run that
 /// lasts this long resets the back-off.
 const MAX_BACKOFF: Duration = Duration::from_secs(8);
+const RESTART_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(500))
+    .with_max_delay(MAX_BACKOFF)
+    .without_max_times();
 /// Time for the archiver to exit, after which it is killed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between checks of whether the chain has a genesis yet.
@@ -35,9 +38,7 @@ const MAX_LINE_BYTES: u64 = 4 << 10;
 /// How the archiver is started.
 #[derive(Clone)]
 pub struct ArchiverCommand {
-    /// The program.
     pub program: PathBuf,
-    /// Its arguments.
     pub arguments: Vec<OsString>,
     /// All its variables; some are secrets.
     pub environment: Vec<(&'static str, String)>,
@@ -58,7 +59,7 @@ pub(crate) async fn supervise(command: ArchiverCommand, registry: Registry) {
         return;
     };
 
-    let mut backoff = FIRST_BACKOFF;
+    let mut backoff = RESTART_BACKOFF.build();
     while !ending.is_cancelled() {
         let started = Instant::now();
         let exit = run(&command, &registry).await;
@@ -73,9 +74,10 @@ pub(crate) async fn supervise(command: ArchiverCommand, registry: Registry) {
             Err(error) => format!("the archiver cannot be run: {error}"),
         };
         if started.elapsed() >= MAX_BACKOFF {
-            backoff = FIRST_BACKOFF;
+            backoff = RESTART_BACKOFF.build();
         }
-        tracing::warn!("{cause}; restarting in {} s", backoff.as_secs_f32());
+        let pause = backoff.next().expect("the back-off has no end");
+        tracing::warn!("{cause}; restarting in {} s", pause.as_secs_f32());
 
         let progress = ArchiverReport {
             current_error: Some(cause),
@@ -84,8 +86,7 @@ pub(crate) async fn supervise(command: ArchiverCommand, registry: Registry) {
         // The report fails only when the registry is ending.
         let _ = registry.archive_progressed(progress).await;
 
-        ending.run_until_cancelled(sleep(backoff)).await;
-        backoff = (backoff * 2).min(MAX_BACKOFF);
+        ending.run_until_cancelled(sleep(pause)).await;
     }
 }
 

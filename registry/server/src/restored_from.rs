@@ -15,6 +15,7 @@ use anyhow::Context;
 use axolotl_common::{error_chain, text::printable};
 use axolotl_files::{read_if_exists, write_atomic};
 use axolotl_registry::service::{Registry, ServiceError};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use tokio::{process::Command, time::sleep};
 
 use crate::config::archiver::OWN_IMAGE;
@@ -26,8 +27,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Polls without an offer before a reader is started. The restore command makes its own offer
 /// within this time, and a second reader would read everything twice.
 const QUIET_POLLS: u32 = 5;
-/// Longest pause after a round that left blocks missing. The pause doubles from [`POLL_INTERVAL`].
-const MAX_BACKOFF: Duration = Duration::from_secs(600);
+/// The pauses after rounds that left blocks missing.
+const ROUND_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(POLL_INTERVAL)
+    .with_max_delay(Duration::from_mins(10))
+    .without_max_times();
 
 /// Writes the list into a registry's data directory.
 ///
@@ -57,13 +61,12 @@ pub(crate) async fn supervise(data_dir: PathBuf, registry: Registry) {
     });
 
     let rounds = async {
-        let mut backoff = POLL_INTERVAL;
+        let mut backoff = ROUND_BACKOFF.build();
         while !paths.is_empty() && await_missing_reader(&registry).await.is_ok() {
             for path in &paths {
                 run_reader(path, &data_dir).await;
             }
-            sleep(backoff).await;
-            backoff = (backoff * 2).min(MAX_BACKOFF);
+            sleep(backoff.next().expect("the back-off has no end")).await;
         }
 
         // Never return early, because the registry exits when one of its tasks returns.
