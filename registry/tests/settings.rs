@@ -1,6 +1,6 @@
 //! The settings of the program as it is started.
 
-use crate::support::program;
+use crate::support::{TestRegistry, program};
 
 use std::{
     path::Path,
@@ -56,6 +56,31 @@ fn invalid_settings_make_the_registry_exit_and_name_every_error() {
         assert!(said.contains(words), "{said}");
     }
     assert!(!dir.path().join("data").exists(), "nothing was touched");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_template_founds_no_chain_but_an_existing_chain_starts() {
+    let dir = tempfile::tempdir().unwrap();
+    let template = dir.path().join("chain.json");
+    std::fs::write(&template, "").unwrap();
+    let output = serve(dir.path())
+        .env("GENESIS_TEMPLATE_FILE", &template)
+        .output()
+        .unwrap();
+    let said = String::from_utf8(output.stderr).unwrap();
+    assert_eq!(output.status.code(), Some(2), "{said}");
+    assert!(said.contains("chain.json: it is empty"), "{said}");
+
+    let registry = TestRegistry::start(dir.path(), &[]).await;
+    registry.api().register_all(4).await;
+    let genesis_hash = registry.api().status().await.genesis_hash.unwrap();
+    registry.stop().await;
+
+    let flags = ["--genesis-template-file", template.to_str().unwrap()];
+    let registry = TestRegistry::start(dir.path(), &flags).await;
+    let status = registry.api().status().await;
+    assert_eq!(status.genesis_hash, Some(genesis_hash));
+    registry.stop().await;
 }
 
 #[test]

@@ -30,8 +30,8 @@ use super::MIN_INTERVAL;
 /// Arguments about the genesis.
 #[derive(Debug, Args)]
 pub struct GenesisArgs {
-    /// Genesis template of a custom chain: geth's JSON without validators, as `axolotl genesis template` writes it. If unset or
-    /// an empty file, a new chain is a development chain, with ten accounts whose keys are public.
+    /// Genesis template of a custom chain: geth's JSON without validators, as `axolotl genesis template` writes it. If unset,
+    /// a new chain is a development chain, with ten accounts whose keys are public.
     #[arg(long, env = "GENESIS_TEMPLATE_FILE", value_name = "FILE", add = InputFileMark::File)]
     pub genesis_template_file: Option<PathBuf>,
     /// Chain ID of a new development chain; a template has its own [default: 7777].
@@ -98,6 +98,8 @@ enum GenesisTemplateFault {
         "{0}; `axolotl genesis template` writes one, which the registry's user must be able to read"
     )]
     Unreadable(#[from] io::Error),
+    #[error("it is empty; for a development chain, name no template")]
+    Empty,
     #[error(transparent)]
     Content(#[from] TemplateError),
 }
@@ -126,8 +128,7 @@ impl GenesisConfig {
             Some(path) if is_large(&path) => GenesisTemplateSource::LargeTemplate(path),
             Some(path) if is_pipe(&path) => GenesisTemplateSource::Deferred(path),
             Some(path) => match read_template(&path) {
-                Ok(None) => GenesisTemplateSource::Development(timing),
-                Ok(Some(file)) => GenesisTemplateSource::Template(path, Box::new(file)),
+                Ok(file) => GenesisTemplateSource::Template(path, Box::new(file)),
                 Err(_) if has_store => GenesisTemplateSource::Deferred(path),
                 Err(fault) => {
                     faults.add(format!("{}: {fault}", setting(&path)));
@@ -213,13 +214,12 @@ impl GenesisConfig {
                     .has_alloc()
                     .then(|| "it has fewer accounts".to_owned()),
             ),
-            GenesisTemplateSource::Deferred(path) if is_development && is_pipe(path) => (
-                path,
-                read_template(path)
-                    .with_context(|| setting(path))?
-                    .as_ref()
-                    .and_then(summary),
-            ),
+            GenesisTemplateSource::Deferred(path) if is_development && is_pipe(path) => {
+                match read_template(path) {
+                    Err(GenesisTemplateFault::Empty) => return Ok(None),
+                    read => (path, summary(&read.with_context(|| setting(path))?)),
+                }
+            }
             GenesisTemplateSource::Deferred(path) => {
                 tracing::info!(
                     "{} is not read: the store has the genesis of chain {}",
@@ -250,9 +250,7 @@ impl GenesisConfig {
         let source = if is_large(&copy) {
             GenesisTemplateSource::LargeTemplate(copy.clone())
         } else {
-            let file = read_template(&copy)?
-                .context("it is empty; for a development chain, name no template")?;
-            GenesisTemplateSource::Template(path.to_owned(), Box::new(file))
+            GenesisTemplateSource::Template(path.to_owned(), Box::new(read_template(&copy)?))
         };
 
         let template = Self {
@@ -357,15 +355,14 @@ fn timing(
     timing
 }
 
-/// Reads a template and checks that nodes would accept a genesis formed from it. Returns `None` for
-/// an empty file.
-fn read_template(path: &Path) -> Result<Option<TemplateFile>, GenesisTemplateFault> {
+/// Reads a template and checks that nodes would accept a genesis formed from it.
+fn read_template(path: &Path) -> Result<TemplateFile, GenesisTemplateFault> {
     let text = user_file::read_up_to(path, MAX_TEMPLATE_BYTES as u64)?;
-    // The Compose file of release c010081 mounts /dev/null where no template is named.
+    // A failed `axolotl genesis template >FILE` leaves an empty file.
     if text.is_empty() {
-        return Ok(None);
+        return Err(GenesisTemplateFault::Empty);
     }
-    Ok(Some(TemplateFile::read(&text, wall_ms() / 1_000)?))
+    Ok(TemplateFile::read(&text, wall_ms() / 1_000)?)
 }
 
 #[cfg(test)]
@@ -380,10 +377,9 @@ mod tests {
             std::fs::write(&path, text).unwrap();
             read_template(&path).err().map(|fault| fault.to_string())
         };
-        assert_eq!(fault(""), None);
-        assert!(read_template(&path).unwrap().is_none());
         assert_eq!(fault(r#"{"config": {"chainId": 5}, "alloc": {}}"#), None);
         for (text, named) in [
+            ("", "it is empty"),
             ("{", "not JSON"),
             (r#"{"config": {"chainId": 5}}"#, "alloc"),
             (
