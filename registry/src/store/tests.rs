@@ -52,7 +52,7 @@ fn begin_start(store: &mut Store, id: StartId, at_ms: u64) -> StoredRegistryStar
 }
 
 #[test]
-fn release_0_6_can_read_epoch_records_until_the_chain_requires_a_newer_release() {
+fn a_proposed_raise_is_stored_as_it_is_and_is_also_read_from_behind_a_stand_in() {
     let chain = ChainRef {
         id: ChainId(7),
         genesis_hash: Hash([7; 32]),
@@ -64,33 +64,41 @@ fn release_0_6_can_read_epoch_records_until_the_chain_requires_a_newer_release()
         ..EpochRecord::genesis(&chain, Vec::new())
     };
     let signed = record.sign(&chain, &KeyPair::from_seed(&[1; 32]));
-    let state = |in_force, pending: Option<u64>| StoredEpochState {
-        epoch_in_force: Epoch(in_force),
-        pending_epoch: pending.map(Epoch),
+    let stored_value = |store: &Store| -> serde_json::Value {
+        let key = records::key(Epoch(1));
+        let bytes = store.backend.get(StoreTable::Records, &key).unwrap();
+        decode("records", &bytes.unwrap()).unwrap()
     };
 
     let dir = tempfile::tempdir().unwrap();
     let mut store = Store::open(dir.path()).unwrap();
-    let proposed = StoreWrite::Record {
+    let proposal = StoreWrite::Record {
         signed: Box::new(signed.clone()),
-        epoch: state(0, Some(1)),
+        epoch: StoredEpochState {
+            epoch_in_force: Epoch(0),
+            pending_epoch: Some(Epoch(1)),
+        },
     };
-    for (write, is_in_force) in [
-        (proposed, false),
-        (StoreWrite::Signature(Box::new(signed.clone())), false),
-        (StoreWrite::Epoch(state(0, None)), false),
-        (StoreWrite::Epoch(state(1, None)), true),
-    ] {
-        store.write(&write).unwrap();
-        assert_eq!(store.load().unwrap().epoch_records[&Epoch(1)], signed);
+    store.write(&proposal).unwrap();
+    assert_eq!(stored_value(&store), serde_json::json!(signed));
 
-        // Release 0.6 reads the value as a bare record, and fails on the name of the parameter.
-        let value = store
-            .backend
-            .get(StoreTable::Records, &records::key(Epoch(1)));
-        let bare: SignedRecord = decode("records", &value.unwrap().unwrap()).unwrap();
-        assert_eq!(bare.record.enables_motions(), is_in_force, "{write:?}");
-    }
+    // Store the same proposal as release 0.7 does.
+    let stand_in = EpochRecord {
+        kind: RecordKind::Planned,
+        expiry_height: Some(signed.record.starts_after_height),
+        ..signed.record.clone()
+    };
+    let mut value = serde_json::json!(stand_in.with_signature(signed.authority_signature));
+    value["proposed"] = serde_json::json!(signed);
+    let mut batch = StoreWriteBatch::default();
+    batch.put(StoreTable::Records, records::key(Epoch(1)), &value);
+    store.commit(batch).unwrap();
+    assert_eq!(store.load().unwrap().epoch_records[&Epoch(1)], signed);
+
+    // A further signature replaces the stand-in.
+    let signature = StoreWrite::Signature(Box::new(signed.clone()));
+    store.write(&signature).unwrap();
+    assert_eq!(stored_value(&store), serde_json::json!(signed));
 }
 
 #[test]

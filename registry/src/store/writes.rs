@@ -84,21 +84,18 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<StoreWriteB
         StoreWrite::Upgrade(upgrade) => batch.put_meta("upgrade", upgrade),
         StoreWrite::Maintenance(Some(reservation)) => batch.put_meta("maintenance", reservation),
         StoreWrite::Maintenance(None) => batch.remove(StoreTable::Meta, "maintenance"),
-        StoreWrite::Epoch(epoch) => {
-            records::reveal(&mut batch, store, epoch.epoch_in_force)?;
-            batch.put_meta("epoch", epoch);
-        }
+        StoreWrite::Epoch(epoch) => batch.put_meta("epoch", epoch),
         StoreWrite::Record { signed, epoch } => {
             ensure_absent(
                 StoreTable::Records,
                 &records::key(signed.record.number),
                 "records",
             )?;
-            records::put(&mut batch, signed, epoch.epoch_in_force);
+            records::put(&mut batch, signed);
             batch.put_meta("epoch", epoch);
         }
         StoreWrite::LearnedRecord { signed, epoch } => {
-            records::put(&mut batch, signed, epoch.epoch_in_force);
+            records::put(&mut batch, signed);
             batch.put_meta("epoch", epoch);
         }
         StoreWrite::RecoveryRecord {
@@ -116,11 +113,11 @@ pub(super) fn batch_for(write: &StoreWrite, store: &Store) -> Result<StoreWriteB
                 &records::key(signed.record.number),
                 "records",
             )?;
-            records::put(&mut batch, signed, epoch.epoch_in_force);
+            records::put(&mut batch, signed);
             batch.put_meta("epoch", epoch);
             batch.put_meta(BALLOT_STATE_KEY, &ballot_state.without_intent());
         }
-        StoreWrite::Signature(signed) => records::update(&mut batch, store, signed)?,
+        StoreWrite::Signature(signed) => records::put(&mut batch, signed),
         StoreWrite::BallotState(ballot_state) => batch.put_meta(BALLOT_STATE_KEY, ballot_state),
         StoreWrite::Statement(signed) => {
             batch.put(StoreTable::Statements, signed.statement.author.0, signed);
