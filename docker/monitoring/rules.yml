@@ -171,6 +171,13 @@ groups:
           summary: An upgrade can neither continue nor roll back
           description: "axolotl status explains {{ $labels.code }}"
           runbook: docs/runbooks.md#axolotlupgradehalted
+      - alert: AxolotlReleaseTooOld
+        expr: axolotl_registry_conditions{alert="AxolotlReleaseTooOld", delay="20s", severity!="info"}
+        for: 20s
+        annotations:
+          summary: A node runs a release that is no longer supported
+          description: "axolotl status explains {{ $labels.code }}"
+          runbook: docs/runbooks.md#axolotlreleasetooold
       - alert: AxolotlSparesMissing
         expr: axolotl_registry_conditions{alert="AxolotlSparesMissing", delay="60s", severity!="info"}
         for: 60s

@@ -50,7 +50,6 @@ pub struct AlertSettings {
     pub trusted_cas: TlsTrust,
     /// Proxy for an https receiver.
     pub proxy: Option<reqwest::Proxy>,
-    /// Form of the messages.
     pub format: AlertFormat,
     /// The minimum severity of the alerts that are sent.
     pub min_severity: Severity,

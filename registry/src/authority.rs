@@ -27,26 +27,17 @@ use zeroize::Zeroizing;
 pub enum SecretError {
     /// A file cannot be read or written.
     #[error("{path}: {source}")]
-    Io {
-        /// File.
-        path: PathBuf,
-        /// Cause.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// A file has the wrong content.
     #[error("{path}: {fault}")]
     Content {
-        /// File.
         path: PathBuf,
-        /// Fault of the content.
         fault: SecretFileFault,
     },
     /// A file of admin or read tokens cannot be used.
     #[error("{path}: {fault}")]
     Tokens {
-        /// File.
         path: PathBuf,
-        /// Cause.
         fault: TokenFileFault,
     },
     /// The key file is missing or has another key, but the store belongs to this authority.
@@ -55,7 +46,6 @@ pub enum SecretError {
          restore the key file from its backup"
     )]
     Authority {
-        /// File.
         path: PathBuf,
         /// Key on record.
         expected: PublicKey,
@@ -70,10 +60,7 @@ pub enum SecretFileFault {
     Key(#[from] KeyFileFault),
     /// Other users may read the file.
     #[error("others may read it (mode {mode:o}); chmod 600 it")]
-    Readable {
-        /// Permissions of the file.
-        mode: u32,
-    },
+    Readable { mode: u32 },
     /// The file was removed meanwhile.
     #[error("it disappeared while being created; try again")]
     Vanished,

@@ -156,7 +156,6 @@ fn common_name(text: &str) -> DistinguishedName {
 
 /// The keys that a registry derives from signatures of its authority key.
 pub struct AuthorityDerivedKeys {
-    /// The certificate authority.
     pub ca: CertificateAuthority,
     /// The key from which all tokens derive. The tokens carry the hash of the CA.
     pub token_key: TokenDerivationKey,

@@ -22,7 +22,6 @@ pub struct BackgroundTaskSetup {
     pub runtime: Arc<dyn Runtime>,
     /// The changes that the runtime reports.
     pub runtime_changes: mpsc::Receiver<RuntimeChange>,
-    /// Interval of the reconciler.
     pub reconcile_interval: Duration,
     /// Whether the recovery lease is in the store, which replicas share.
     pub is_recovery_lease_in_store: bool,
@@ -32,7 +31,6 @@ pub struct BackgroundTaskSetup {
     pub alerts: Option<AlertSettings>,
     /// The ID of the first event that may raise an alert; see [`alerts::run`].
     pub first_alert_event_id: u64,
-    /// The collector of traces.
     pub trace_collector_url: Option<Url>,
 }
 

@@ -458,7 +458,7 @@ impl RegistryTimeSeries {
         }
 
         self.conditions.clear();
-        for condition in status.health_conditions.iter().flatten() {
+        for condition in &status.health_conditions {
             let labels = condition.metric_labels();
             self.conditions.get_or_create(&labels).inc();
         }
@@ -468,7 +468,7 @@ impl RegistryTimeSeries {
         self.validators_by_zone.clear();
         for entry in status.zones.iter().flat_map(|zones| &zones.zones) {
             let labels = ZoneLabels {
-                zone: entry.zone.as_ref().map(Zone::to_string).unwrap_or_default(),
+                zone: entry.zone.as_ref().map_or_default(Zone::to_string),
                 loss: entry.effect_of_loss.code(),
             };
             let validator_count = entry.validators.len() as u64;

@@ -7,7 +7,7 @@
 //! again and continues. If the runtime does not answer, the reconciler retries at the next tick,
 //! and starts nothing in the meantime.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use axolotl_common::{NodeId, registry_api::Notice};
 use axolotl_registry_core::{
@@ -448,7 +448,7 @@ async fn expand_volumes(
     registry: Registry,
     runtime: Arc<dyn Runtime>,
     tick: Duration,
-) -> Result<Infallible, ServiceError> {
+) -> Result<!, ServiceError> {
     loop {
         sleep(tick).await;
 
@@ -477,10 +477,7 @@ async fn expand_volumes(
 }
 
 /// Keeps a reader process running on each node's retained data that may hold missing blocks.
-async fn run_readers(
-    registry: Registry,
-    runtime: Arc<dyn Runtime>,
-) -> Result<Infallible, ServiceError> {
+async fn run_readers(registry: Registry, runtime: Arc<dyn Runtime>) -> Result<!, ServiceError> {
     let mut running: Vec<NodeId> = Vec::new();
     loop {
         sleep(READERS_INTERVAL).await;

@@ -84,7 +84,6 @@ const MAX_SKIPPED_STEPS: u32 = 3;
 /// What the registry needs at its start.
 #[derive(Debug)]
 pub struct RegistrySetup {
-    /// Settings of the core.
     pub core_settings: CoreSettings,
     /// The key from which the secrets of all tokens derive.
     pub token_key: TokenDerivationKey,
@@ -92,8 +91,6 @@ pub struct RegistrySetup {
     pub signing_command: Option<SigningCommand>,
     /// File into which the join token is written.
     pub join_token_file: PathBuf,
-    /// A second file into which the join token is written.
-    pub shared_join_token_file: Option<PathBuf>,
     /// The token that operators must present.
     pub admin_token: TokenFile,
     /// The token that readers must present. If `None`, anybody may read.
@@ -167,6 +164,7 @@ impl Registry {
     /// When the store fails.
     pub fn open(mut store: Store, setup: RegistrySetup) -> Result<Self, ServiceError> {
         let outside = UnlockedState::new(&setup);
+        store.drop_old_pins()?;
         let mut stored = store.load()?;
         if !store.is_shared() {
             // The previous registry process has exited, so none of its runtime calls can still

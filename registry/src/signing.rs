@@ -36,7 +36,6 @@ pub enum SigningFault {
     /// The program does not start.
     #[error("AUTHORITY_COMMAND {program}: failed to start: {cause}")]
     NotStarted {
-        /// The program.
         program: PathBuf,
         /// The system's explanation, for people.
         cause: String,
@@ -44,7 +43,6 @@ pub enum SigningFault {
     /// The program takes too long.
     #[error("AUTHORITY_COMMAND {program}: did not sign within {seconds} s")]
     Silent {
-        /// The program.
         program: PathBuf,
         /// The time that it had.
         seconds: u64,
@@ -52,7 +50,6 @@ pub enum SigningFault {
     /// The program failed.
     #[error("AUTHORITY_COMMAND {program}: failed ({status}): {complaint:?}")]
     Failed {
-        /// The program.
         program: PathBuf,
         /// How it ended.
         status: String,
@@ -64,7 +61,6 @@ pub enum SigningFault {
         "AUTHORITY_COMMAND {program}: returned {answer:?}, expected a signature of 128 hexadecimal digits"
     )]
     NoSignature {
-        /// The program.
         program: PathBuf,
         /// The start of its answer.
         answer: String,
@@ -74,7 +70,6 @@ pub enum SigningFault {
         "AUTHORITY_COMMAND {program}: does not sign with the key {key} from AUTHORITY_PUBLIC_KEY"
     )]
     OtherKey {
-        /// The program.
         program: PathBuf,
         /// The authority's public key.
         key: PublicKey,
@@ -84,10 +79,7 @@ pub enum SigningFault {
         "AUTHORITY_COMMAND {program}: signatures are not deterministic; token secrets derive from a signature, so it must \
          follow RFC 8032"
     )]
-    Unsteady {
-        /// The program.
-        program: PathBuf,
-    },
+    Unsteady { program: PathBuf },
 }
 
 /// The operator's program that signs with the authority key.

@@ -48,6 +48,7 @@ mod durability;
 mod embedded;
 mod error;
 mod migration;
+mod old_pins;
 mod records;
 pub mod rotation;
 pub mod shared;
@@ -77,10 +78,10 @@ const LEASE: &str = "lease";
 const IMPORTED_TOKEN_KEY: &str = "imported_join_token";
 /// Key in `meta` of the appointment of the authority key.
 const APPOINTMENT: &str = "appointment";
-/// Prefix of the keys in `meta` that each hold the end of an epoch. Earlier releases ignore unknown
-/// keys, but would refuse a new table.
+/// Prefix of the keys in `meta` that each hold the end of an epoch. They have no table, because
+/// release 0.7 would refuse it after a rollback.
 const EPOCH_END_PREFIX: &str = "epoch_end.";
-/// Version of this layout.
+/// Version of this layout. Release 0.7 refuses any other, so raising it ends the rollback.
 const FORMAT: u32 = 3;
 /// Replaces the version while a backup or another store is being written into the store.
 const UNFINISHED: u32 = 0;
@@ -417,8 +418,7 @@ impl Store {
         self.get_meta("join_token")
     }
 
-    /// Returns the alerts that the alert receiver may still consider open. Earlier releases ignore
-    /// this entry.
+    /// Returns the alerts that the alert receiver may still consider open.
     pub(crate) fn open_alerts(&self) -> Result<Journal, StoreError> {
         Ok(self.get_meta("open_alerts")?.unwrap_or_default())
     }

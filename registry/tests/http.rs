@@ -1,5 +1,7 @@
 //! The HTTP contract, against a real server.
 
+use std::{assert_matches, time::Duration};
+
 use crate::support::{
     Calls, TestRegistry, beat, key, next_counter, now_ms, request, unhealthy_after, wait_for,
 };
@@ -13,6 +15,11 @@ use axolotl_common::{
     },
     signed_request::{MAX_CLOCK_SKEW_MS, RequestSignature},
     tokens::{HEADER_TOKEN, Token, TokenDerivationKey},
+};
+use axolotl_registry::service::ServiceError;
+use axolotl_registry_core::{
+    CallError, VerifiedCaller,
+    types::{rate::REQUEST_BURST, refusal::CallRefusal},
 };
 use reqwest::Method;
 
@@ -416,17 +423,37 @@ async fn registration_refuses_a_second_first_leader_and_conflicting_node_names_o
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_floods_heartbeats_is_rate_limited_and_other_nodes_are_not() {
-    let (_dir, registry, api) = registry().await;
+    let dir = tempfile::tempdir().unwrap();
+    let (registry, handle) = TestRegistry::start_with_handle(dir.path()).await;
+    let api = registry.api();
     api.register_all(2).await;
-    let mut refused = 0;
+
+    // Date one request of node1 an hour ahead. Its limit then regains nothing during the flood,
+    // however slow the machine is. The wrong label keeps that request from counting as a heartbeat.
+    let caller = VerifiedCaller {
+        key: key(1).public(),
+        request_counter: next_counter(),
+    };
+    let postdated = handle.call(move |core, mut at| {
+        at.monotonic_now += Duration::from_hours(1);
+        core.nodes().heartbeat(at, caller, beat(2, 1, 1))
+    });
+    assert_matches!(
+        postdated.await,
+        Err(ServiceError::Call(CallError::Refused(
+            CallRefusal::NotYours { .. }
+        )))
+    );
+
+    let rest_of_burst = REQUEST_BURST as u64 - 1;
     for seq in 1..=300 {
         let answer = api.beat(&key(1), &beat(1, seq, 1)).await;
-        if answer.status != 200 {
+        if seq <= rest_of_burst {
+            assert_eq!(answer.status, 200, "heartbeat {seq}: {answer:?}");
+        } else {
             answer.problem(429);
-            refused += 1;
         }
     }
-    assert!(refused > 50, "only {refused} of 300 were refused");
     assert_eq!(api.beat(&key(2), &beat(2, 1, 1)).await.status, 200);
     registry.stop().await;
 }
@@ -463,6 +490,37 @@ async fn a_node_of_another_chain_is_refused() {
     let refused = api.register(&key(5), &stranger).await.problem(409);
     assert_eq!(refused.type_uri, problem::OTHER_CHAIN);
     assert_eq!(api.get("/readyz").await.status, 200);
+    registry.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_of_an_old_release_is_refused_unless_it_has_a_seat() {
+    let (_dir, registry, api) = registry().await;
+    api.register_all(4).await;
+    let of_release_0_6 = |number| {
+        let mut request = request(number);
+        request.software_version = "0.6.0".to_owned();
+        request.supported_versions.newest_params_version = 4;
+        request
+    };
+
+    let refused = api.register(&key(5), &of_release_0_6(5)).await.problem(409);
+    assert_eq!(refused.code, "release_too_old");
+    assert!(refused.detail.contains("0.6.0"), "{refused:?}");
+    assert_eq!(api.status().await.nodes.len(), 4);
+
+    // A refused validator would get no proofs, and would vote even from a reverted snapshot.
+    let answered = api.register(&key(4), &of_release_0_6(4)).await;
+    assert_eq!(answered.status, 200, "{answered:?}");
+    assert!(answered.json::<RegisterResponse>().genesis.is_some());
+    assert_eq!(api.beat(&key(4), &beat(4, 1, 1)).await.status, 200);
+    let conditions = api.status().await.health_conditions;
+    assert!(
+        conditions.iter().any(|one| one.code == "release_too_old"),
+        "{conditions:?}"
+    );
+
+    assert_eq!(api.register(&key(5), &request(5)).await.status, 200);
     registry.stop().await;
 }
 

@@ -42,7 +42,6 @@ pub(super) enum EngineError {
     /// This process may not use the socket.
     #[error("this process may not use {path}{}", remedy(.group))]
     NotPermitted {
-        /// Path of the socket.
         path: String,
         /// The group that may use the socket, if known.
         group: Option<u32>,
@@ -50,7 +49,6 @@ pub(super) enum EngineError {
     /// Nothing answers at the address.
     #[error("no Docker engine is reachable at {host} ({cause}); start it, or set DOCKER_HOST")]
     NoAnswer {
-        /// Address of the engine.
         host: String,
         /// The system's explanation, for people.
         cause: String,
@@ -61,7 +59,6 @@ pub(super) enum EngineError {
     /// The engine did not answer in time.
     #[error("the Docker engine at {host} did not respond within {} s; is it overloaded?", limit.as_secs())]
     Silent {
-        /// Address of the engine.
         host: String,
         /// The timeout that passed.
         limit: Duration,
@@ -69,7 +66,6 @@ pub(super) enum EngineError {
     /// The engine refused the call.
     #[error("{message}")]
     Refused {
-        /// HTTP status.
         status: u16,
         /// The engine's message.
         message: String,
@@ -79,10 +75,7 @@ pub(super) enum EngineError {
         "there is no image {image}; build it with `axolotl build-images` (in a checkout, \
          ./scripts/build-images.sh), or set another in DOCKER_IMAGE"
     )]
-    NoImage {
-        /// Name of the image.
-        image: String,
-    },
+    NoImage { image: String },
     /// The image that an upgrade pinned was deleted.
     #[error(
         "the image {image}, which an upgrade selected, is gone; build or load it again, or run `axolotl registry \
@@ -97,18 +90,12 @@ pub(super) enum EngineError {
         "{tag} is now an older build than the one that an upgrade selected, which is gone; load that again, or \
          downgrade with `axolotl upgrade {tag}`"
     )]
-    OlderImage {
-        /// The tag.
-        tag: String,
-    },
+    OlderImage { tag: String },
     /// The volume for the next lease exists already.
     #[error(
         "volume {volume} was created by another client; run only one registry for each network"
     )]
-    LeaseTaken {
-        /// Name of the volume.
-        volume: String,
-    },
+    LeaseTaken { volume: String },
     /// Containers of others have both names that a node's container could have.
     #[error(
         "containers named {own} and {long} exist outside network {network}; remove or rename one of \
@@ -117,7 +104,6 @@ pub(super) enum EngineError {
     NamesTaken {
         /// The short name.
         own: String,
-        /// The long name.
         long: String,
         /// The registry's network.
         network: String,
@@ -344,7 +330,7 @@ impl DockerEngineClient {
 
         match cause {
             Some((io::ErrorKind::PermissionDenied, _)) => {
-                let path = host.strip_prefix(UNIX_SCHEME).unwrap_or(host);
+                let path = host.trim_prefix(UNIX_SCHEME);
                 EngineError::NotPermitted {
                     path: path.to_owned(),
                     group: std::fs::metadata(path).ok().map(|socket| socket.gid()),

@@ -84,7 +84,6 @@ pub struct DockerOptions {
     pub machine: Option<Machine>,
     /// Name of the network, and value of the label `org.axolotl.network`.
     pub network: String,
-    /// Image of nodes.
     pub node_image: String,
     /// File with the id of the image that nodes run. The images of upgrades are recorded beside it,
     /// in a file with the extension `pinned`.

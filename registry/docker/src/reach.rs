@@ -47,7 +47,6 @@ impl HostPorts {
 
 /// The settings by which a container's node is reached.
 pub(super) struct ContainerNetworkSettings {
-    /// Environment of the node.
     pub(super) environment: Vec<(&'static str, String)>,
     /// The published ports, as pairs of container port and host port.
     pub(super) container_to_host_ports: Vec<(u16, u16)>,

@@ -67,7 +67,7 @@ async fn fetch_backup(
 
     let decode_files = |data: BTreeMap<String, ByteString>| {
         data.into_iter()
-            .map(|(name, bytes)| (name, String::from_utf8_lossy(&bytes.0).into_owned()))
+            .map(|(name, bytes)| (name, String::from_utf8_lossy_owned(bytes.0)))
             .collect::<BackupFiles>()
     };
     Ok(secret.and_then(|secret| secret.data).map(decode_files))

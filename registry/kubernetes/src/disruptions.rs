@@ -20,7 +20,7 @@ use super::{
 };
 
 /// Interval at which an unchanged budget is written again, because somebody may have edited it.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+const REFRESH_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The disruption budget of a chain.
 pub struct DisruptionBudgetWriter {

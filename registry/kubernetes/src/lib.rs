@@ -108,7 +108,6 @@ pub struct KubernetesOptions {
     pub unauthenticated_api_url: Option<String>,
     /// Namespace of all objects. If `None`, the namespace of the ServiceAccount is used.
     pub namespace: Option<String>,
-    /// Image of nodes.
     pub node_image: String,
     /// Storage class of volumes; `None`: the default one.
     pub storage_class: Option<String>,
@@ -116,7 +115,6 @@ pub struct KubernetesOptions {
     pub volume_size: String,
     /// Size in bytes up to which volumes are expanded. `None` disables expansion.
     pub volume_expansion_limit_bytes: Option<u64>,
-    /// Access mode of volumes.
     pub volume_access_mode: String,
     /// Memory of a pod, such as `512Mi`.
     pub pod_memory_size: String,

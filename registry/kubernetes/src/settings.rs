@@ -53,7 +53,7 @@ impl KubernetesOptions {
         let mut settings = self.extra_node_environment.clone();
         settings.extend(pod_settings.map(|(name, value)| (name.to_owned(), value)));
 
-        // These flags count only when set, so that the pods of earlier releases keep their digest.
+        // These flags count only when set, as in release 0.7. Otherwise all its pods would be stale.
         for (name, is_set) in [
             ("ipv6", self.may_use_ipv6),
             ("assigned_user_ids", self.has_cluster_assigned_user_ids),

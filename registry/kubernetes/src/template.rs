@@ -40,17 +40,13 @@ pub enum PodTemplateError {
     },
     /// The field is not one that a template may set.
     #[error("unsupported field {field}; supported fields: {}", supported_fields())]
-    Unsupported {
-        /// Path of the field.
-        field: String,
-    },
+    Unsupported { field: String },
     /// Kubernetes has no such field beneath a supported one.
     #[error(
         "unknown field {field}; compare it with `kubectl explain pod.{parent} --recursive`; supported fields: {}",
         supported_fields()
     )]
     Unknown {
-        /// Path of the field.
         field: String,
         /// The supported field that contains it.
         parent: String,
@@ -60,7 +56,6 @@ pub enum PodTemplateError {
     Invalid {
         /// The supported field that contains the value.
         field: String,
-        /// Cause.
         source: serde_json::Error,
     },
     /// The registry sets this label or annotation.

@@ -101,7 +101,6 @@ pub enum RuntimeFault {
     File {
         /// Path of the file or directory.
         path: PathBuf,
-        /// Cause.
         source: io::Error,
     },
     /// The file of a node's token cannot be written.
@@ -109,23 +108,13 @@ pub enum RuntimeFault {
     Secret(Box<dyn Error + Send + Sync>),
     /// The node's program does not start.
     #[error("{path}: {source}; NODE_BINARY sets the node binary")]
-    Program {
-        /// Path of the program.
-        path: PathBuf,
-        /// Cause.
-        source: io::Error,
-    },
+    Program { path: PathBuf, source: io::Error },
     /// The program of an upgrade does not start.
     #[error(
         "{path}: {source}; an upgrade selected this binary: restore it, or run `axolotl upgrade` \
          with another"
     )]
-    Release {
-        /// Path of the program.
-        path: PathBuf,
-        /// Cause.
-        source: io::Error,
-    },
+    Release { path: PathBuf, source: io::Error },
     /// A disk has too little free space.
     #[error(
         "the disk of {path} has {} MiB free, and {} MiB are needed; enlarge it, or delete the data of replaced nodes \
@@ -155,16 +144,12 @@ pub enum RuntimeFault {
     },
     /// The file is not executable.
     #[error("{path} is not an executable file")]
-    NoProgram {
-        /// Path of the file.
-        path: PathBuf,
-    },
+    NoProgram { path: PathBuf },
     /// Another program uses the ports that a container publishes.
     #[error(
         "container {container}: {detail}; stop what uses the port, or change the port in the compose file"
     )]
     PortTaken {
-        /// Name of the container.
         container: String,
         /// The engine's explanation, for people.
         detail: String,
@@ -191,24 +176,13 @@ pub enum RuntimeFault {
     Vanished,
     /// A process survives `SIGKILL`.
     #[error("process {pid} did not exit; it may be stuck in the kernel")]
-    Undying {
-        /// Id of the process.
-        pid: u32,
-    },
+    Undying { pid: u32 },
     /// The engine of a machine does not answer.
     #[error("the machine {machine} is unreachable; start it, or remove it from DOCKER_HOSTS")]
-    MachineAway {
-        /// Address of the machine.
-        machine: String,
-    },
+    MachineAway { machine: String },
     /// Docker engines have different images under the same name.
     #[error("{name} is another image on the machine {machine}; load the same one on every machine")]
-    OtherImage {
-        /// Name of the image.
-        name: String,
-        /// Address of the machine.
-        machine: String,
-    },
+    OtherImage { name: String, machine: String },
     /// None of several engines answers.
     #[error("no machine in DOCKER_HOSTS is reachable")]
     NoMachine,
@@ -243,9 +217,7 @@ impl RuntimeFault {
 #[derive(Debug, thiserror::Error)]
 #[error("{attempt}: {fault}")]
 pub struct RuntimeError {
-    /// The request.
     pub attempt: RuntimeOperation,
-    /// The fault.
     pub fault: RuntimeFault,
 }
 

@@ -21,7 +21,6 @@ const ARCHIVE_NODE_SETTINGS: [(&str, &str); 3] = [
 /// the variable to that path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFile {
-    /// Name of the variable.
     pub environment_variable_name: String,
     /// Where the registry finds the file.
     pub source_path: PathBuf,
@@ -49,7 +48,6 @@ impl NodeFile {
 /// A reader to be started: it offers the blocks in the data of a node to the registry.
 #[derive(Clone, Debug)]
 pub struct BlockReaderSpec {
-    /// The node.
     pub node: NodeId,
     /// Lets the reader offer blocks to this process of the registry, and nothing else.
     pub block_offer_token: Token,
@@ -59,7 +57,7 @@ pub struct BlockReaderSpec {
 
 impl BlockReaderSpec {
     /// The environment variable with the reader's token. The token is not passed in a file, because
-    /// a reader may run an earlier release that does not support one.
+    /// a reader may run release 0.7, which does not support one.
     pub const TOKEN_VARIABLE: &str = "READER_TOKEN";
 
     /// Returns the arguments of the program, for data at this path.

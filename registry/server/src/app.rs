@@ -119,10 +119,8 @@ impl App {
             .backups
             .settings_origin
             .remove_stale(&config.data_dir);
-        config.deprecated_args.warn();
 
         let join_token_file = config.data_dir.join("join_token");
-        let shared_token_file = config.deprecated_args.join_token_file();
         let setup = RegistrySetup {
             core_settings: CoreSettings {
                 rules: ClusterRules {
@@ -138,15 +136,9 @@ impl App {
                 },
                 authority_appointment: appointment,
             },
-            token_key: join_token::import(
-                &mut store,
-                derived.token_key,
-                &join_token_file,
-                shared_token_file.as_deref(),
-            )?,
+            token_key: join_token::import(&mut store, derived.token_key, &join_token_file)?,
             signing_command: config.authority_signing_command.clone(),
             join_token_file,
-            shared_join_token_file: shared_token_file,
             admin_token: tokens.admin.clone(),
             read_token: tokens.read.clone(),
         };

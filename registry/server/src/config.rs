@@ -38,7 +38,6 @@ use crate::archiver::ArchiverCommand;
 mod alerts;
 pub(crate) mod archiver;
 mod backups;
-mod deprecated;
 mod docker;
 mod engines;
 mod gateway;
@@ -267,9 +266,6 @@ pub struct ServeArgs {
     #[arg(long = "rust-log", env = "RUST_LOG", default_value = "info", value_parser = parse_filter)]
     #[arg(id = "rust_log", value_name = "RUST_LOG")]
     pub log_filter: String,
-    /// Deprecated settings.
-    #[command(flatten)]
-    pub deprecated: deprecated::DeprecatedArgs,
 }
 
 /// The runtime that starts nodes.
@@ -288,7 +284,6 @@ pub enum RuntimeKind {
 /// Settings of local nodes.
 #[derive(Clone, Debug)]
 pub struct ProcessConfig {
-    /// The node's program.
     pub node_binary: PathBuf,
     /// Directory of the nodes' data and logs.
     pub nodes_dir: PathBuf,
@@ -299,7 +294,6 @@ pub struct ProcessConfig {
 /// Settings of the nodes that the registry starts, under every runtime.
 #[derive(Clone, Debug, Default)]
 pub struct NodeSettings {
-    /// Their variables.
     pub environment: Vec<(String, String)>,
     /// The names of those variables whose values have credentials.
     pub secret_variable_names: BTreeSet<String>,
@@ -356,7 +350,6 @@ impl NodeSettings {
 /// Settings of `serve`, read and checked.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Address to listen on.
     pub listen_address: SocketAddr,
     /// Address to listen on with TLS, for other machines.
     pub tls_listen_address: Option<SocketAddr>,
@@ -396,8 +389,6 @@ pub struct Config {
     pub is_node_env_variable_ignored: bool,
     /// Directory of the registry's data.
     pub data_dir: PathBuf,
-    /// Deprecated settings.
-    pub deprecated_args: deprecated::DeprecatedArgs,
     /// File of the admin token.
     pub admin_token_file: PathBuf,
     /// File of the token that readers must show, if they must show one.
@@ -408,14 +399,12 @@ pub struct Config {
     pub authority_key_password_file: Option<PathBuf>,
     /// Program that signs with the authority key, in place of its file.
     pub authority_signing_command: Option<SigningCommand>,
-    /// Format of log lines.
     pub log_format: LogFormat,
-    /// Filter of log lines.
     pub log_filter: String,
 }
 
 fn default_binary() -> PathBuf {
-    let own_binary = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("axolotl-registry"));
+    let own_binary = std::env::current_exe().unwrap_or_default();
     own_binary.with_file_name("axolotl")
 }
 
@@ -646,7 +635,6 @@ impl Service for ServeArgs {
             trace_collector_url: self.traces.otlp_endpoint,
             node_settings: NodeSettings::new(sources),
             is_node_env_variable_ignored: node_env::parse(&self.node_env.join(",")).is_none(),
-            deprecated_args: self.deprecated,
             admin_token_file: or_in_data_dir(self.admin_token_file.as_deref(), "admin_token"),
             read_token_file: self.read_token_file.as_deref().map(absolute),
             authority_key_file: or_in_data_dir(self.authority_key_file.as_deref(), "authority_key"),

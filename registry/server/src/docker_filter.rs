@@ -1,4 +1,4 @@
-//! `axolotl-registry docker-filter`: a proxy between a registry and the Docker engine's socket.
+//! `axolotl registry docker-filter`: a proxy between a registry and the Docker engine's socket.
 //!
 //! Access to that socket is equivalent to root on its machine. The filter lets a registry do only
 //! what its work requires: create, start, stop and remove the containers of its own network, which

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 /// stays open.
 const RESOLVED_AFTER: Duration = Duration::from_secs(10);
 /// The same event of the same node is sent again after this time.
-const REPEAT_AFTER: Duration = Duration::from_secs(600);
+const REPEAT_AFTER: Duration = Duration::from_mins(10);
 /// The most open conditions, and the most recent events, that are tracked: more than the largest
 /// network has nodes. Further alerts are not sent, since so many would help nobody.
 pub(super) const MAX_TRACKED_ALERTS: usize = 2_048;
@@ -161,7 +161,7 @@ impl AlertBook {
     /// Compares the status with the open alerts. Returns the alerts whose conditions have lasted
     /// long enough to fire, or have ended.
     pub fn compare(&mut self, now: Now, status: &StatusResponse) -> Vec<Alert> {
-        self.compare_conditions(now, conditions::of(status))
+        self.compare_conditions(now, status.health_conditions.clone())
     }
 
     /// Works like [`Self::compare`], but takes the conditions directly instead of from a status.

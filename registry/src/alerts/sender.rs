@@ -31,7 +31,7 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The back-off after the first failed attempt.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The longest back-off between two attempts.
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
+const MAX_RETRY_DELAY: Duration = Duration::from_mins(1);
 /// The number of retries before an alert is dropped. They take about half an hour.
 const MAX_RETRIES: usize = 35;
 

@@ -67,7 +67,6 @@ const HAS_KEY_HEADER: &str = "axolotl-has-authority-key";
 /// restart.
 #[derive(Clone, Debug, Default)]
 pub struct BackupConfig {
-    /// File with the password.
     pub encryption_password_file: Option<PathBuf>,
     /// File with the CAs of the nodes' certificates.
     pub node_ca_file: Option<PathBuf>,
@@ -94,14 +93,6 @@ impl NodeExportKind {
             Self::State | Self::Chain => SNAPSHOT_PATH.to_owned(),
             Self::Blocks(from) => format!("{BLOCKS_PATH}?from={from}"),
             Self::History(from) => format!("{BLOCKS_PATH}?from={from}&receipts=true"),
-        }
-    }
-
-    /// Returns the name of the feature that a node lacks if it does not know the route.
-    fn feature(self) -> &'static str {
-        match self {
-            Self::State | Self::Chain => "online backups",
-            Self::Blocks(_) | Self::History(_) => "continuous backup",
         }
     }
 }
@@ -275,7 +266,7 @@ pub(super) struct BlocksQuery {
     /// Height of the first block; above the head, the stream starts at the head.
     #[serde(rename = "from")]
     from_height: u64,
-    /// Whether receipts and revert reasons follow each frame. Nodes before 0.6 send none.
+    /// Whether receipts and revert reasons follow each frame.
     #[serde(rename = "receipts", default)]
     should_include_receipts: bool,
     /// Share of one core that the node may spend until it reaches its head; 20 by default.
@@ -378,7 +369,7 @@ async fn ask(
 
         let trust = access.trust(url)?;
         match send_ticket(url, export, trust, connect_timeout, ticket).await {
-            Ok(response) => return check_accepted(url, export, response).await,
+            Ok(response) => return check_accepted(url, response).await,
             Err(error) => causes.push(describe_failure(url, error)),
         }
     }
@@ -423,23 +414,21 @@ fn describe_failure(url: &str, error: reqwest::Error) -> String {
 /// Returns a node's response unless it is a refusal.
 async fn check_accepted(
     url: &str,
-    export: NodeExportKind,
     response: reqwest::Response,
 ) -> Result<reqwest::Response, RequestFault> {
+    let status = response.status();
+    if status == StatusCode::OK {
+        return Ok(response);
+    }
+
     let failed = |error: reqwest::Error| RequestFault::NoSnapshot {
         detail: describe_failure(url, error),
     };
-    let detail = match response.status() {
-        StatusCode::OK => return Ok(response),
-        StatusCode::NOT_FOUND => format!("its release has no {}; upgrade it", export.feature()),
-        status => {
-            let body = read_body(response, MAX_REFUSAL_BYTES)
-                .await
-                .map_err(failed)?;
-            let refusal = body.and_then(|body| serde_json::from_slice::<Notice>(&body).ok());
-            refusal.map_or_else(|| format!("{url} returned {status}"), |why| why.message)
-        }
-    };
+    let body = read_body(response, MAX_REFUSAL_BYTES)
+        .await
+        .map_err(failed)?;
+    let refusal = body.and_then(|body| serde_json::from_slice::<Notice>(&body).ok());
+    let detail = refusal.map_or_else(|| format!("{url} returned {status}"), |why| why.message);
     Err(RequestFault::NoSnapshot { detail })
 }
 

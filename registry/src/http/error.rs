@@ -53,16 +53,10 @@ pub enum RequestFault {
     Failed,
     /// The registry cannot do its job now.
     #[error("{}", join_messages(.obstacles))]
-    NotReady {
-        /// The obstacles.
-        obstacles: Vec<Notice>,
-    },
+    NotReady { obstacles: Vec<Notice> },
     /// The body is too large.
     #[error("body too large: at most {max_bytes} bytes")]
-    BodyTooLarge {
-        /// Most bytes allowed.
-        max_bytes: usize,
-    },
+    BodyTooLarge { max_bytes: usize },
     /// The body did not arrive completely.
     #[error("the request body was truncated")]
     BodyBroken,
@@ -104,10 +98,7 @@ pub enum RequestFault {
     LastEventId,
     /// A foreign web page made a browser send the request.
     #[error("cross-origin requests from {origin:?} are not allowed")]
-    ForeignPage {
-        /// The page's origin.
-        origin: String,
-    },
+    ForeignPage { origin: String },
     /// A browser reached the registry under an unknown host name, so the page may be a foreign one.
     #[error(
         "unknown host name {host:?}; if it belongs to this registry, add it to REGISTRY_HOSTS, otherwise use the registry's IP \
@@ -159,18 +150,10 @@ pub enum RequestFault {
     },
     /// No call has this path.
     #[error("{path:?} not found; GET /openapi.json lists the endpoints")]
-    NoSuchPath {
-        /// Path of the request.
-        path: String,
-    },
+    NoSuchPath { path: String },
     /// The path has no call with this method.
     #[error("{path:?} does not support {method}")]
-    Method {
-        /// Path of the request.
-        path: String,
-        /// Method of the request.
-        method: String,
-    },
+    Method { path: String, method: String },
     /// The genesis is not formed yet.
     #[error("the genesis is not formed yet; GET /status shows which nodes are missing")]
     NoGenesis,
@@ -354,6 +337,7 @@ impl From<CallRefusal> for ApiError {
             | CallRefusal::OtherStart { .. }
             | CallRefusal::RunsTwice { .. }
             | CallRefusal::OtherVolume
+            | CallRefusal::ReleaseTooOld { .. }
             | CallRefusal::VolumeTaken { .. } => (StatusCode::CONFLICT, UNTYPED),
             CallRefusal::LabelTaken { .. } => (StatusCode::CONFLICT, problem::LABEL_TAKEN),
             CallRefusal::StoreLost { .. } => (StatusCode::CONFLICT, problem::STORE_LOST),

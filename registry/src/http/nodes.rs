@@ -26,7 +26,7 @@ use super::{
     responses(
         (status = 200, body = RegisterResponse),
         (status = 401, body = Problem, description = "unsigned, clock skew, or no valid token"),
-        (status = 409, body = Problem, description = "conflicting label, volume, incarnation or chain"),
+        (status = 409, body = Problem, description = "conflicting label, volume, incarnation or chain, or a release that is too old"),
         (status = 422, body = Problem, description = "invalid value, or a second leader"),
         (status = 429, body = Problem, description = "rate limit exceeded for this key, or for unknown keys"),
     )

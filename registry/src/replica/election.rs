@@ -74,7 +74,6 @@ pub struct ReplicaRoster {
     pub store_position: StorePosition,
     /// The active replica.
     pub leader: Option<LiveReplica>,
-    /// All replicas.
     pub replicas: Vec<LiveReplica>,
 }
 

@@ -28,12 +28,7 @@ pub enum WitnessError {
     Rollback(#[from] StoreRollback),
     /// The file cannot be read.
     #[error("{path}: {source}; if it is damaged, delete it while another replica is active")]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// Cause.
-        source: io::Error,
-    },
+    Unreadable { path: PathBuf, source: io::Error },
     /// The file cannot be written.
     #[error(transparent)]
     Unwritable(#[from] SecretError),

@@ -22,11 +22,9 @@ const OFFSET_WINDOW: u64 = 400;
 /// of 0 the system chooses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortBases {
-    /// libp2p.
     pub p2p: u16,
     /// Read-only HTTP.
     pub http: u16,
-    /// JSON-RPC.
     pub rpc: u16,
 }
 

@@ -80,7 +80,6 @@ const OWN_DIR: &str = ".runtime";
 /// The settings with which nodes are started as child processes.
 #[derive(Clone, Debug)]
 pub struct ProcessOptions {
-    /// The node's program.
     pub node_binary: PathBuf,
     /// Directory of all nodes' directories.
     pub nodes_dir: PathBuf,
@@ -712,20 +711,12 @@ impl Runtime for ProcessRuntime {
     }
 
     fn stale(&self) -> BoxFuture<'_, Result<Vec<NodeId>, RuntimeFault>> {
-        let options = &self.0.options;
-        let digest = options.digest();
-        // Children that run an earlier release read their token only once, so their digest covers
-        // the token. Accept that form of the digest too.
-        let legacy_digest =
-            settings_digest(&options.extra_environment, &options.files_named_in_settings);
+        let digest = self.0.options.digest();
 
         let watched = self.0.watched_by_pid.lock();
         let stale_nodes: Vec<NodeId> = watched
             .iter()
-            .filter(|(pid, _)| {
-                marker::digest_of(**pid)
-                    .is_some_and(|actual| actual != *digest && actual != *legacy_digest)
-            })
+            .filter(|(pid, _)| marker::digest_of(**pid).is_some_and(|actual| actual != *digest))
             .map(|(_, process)| process.instance.node.clone())
             .collect();
         ready(Ok(stale_nodes)).boxed()

@@ -24,7 +24,7 @@ use super::{
 };
 
 /// The time after which a repeated call counts as new again.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(3_600);
+const REPEAT_INTERVAL: Duration = Duration::from_hours(1);
 /// The maximum number of calls that are remembered in order to detect repetitions. Beyond that,
 /// some repetitions are recorded again.
 const MAX_REMEMBERED_CALLS: usize = 256;

@@ -30,8 +30,7 @@ use super::{
     story, wall_ms,
 };
 use crate::{
-    authority::SecretError,
-    join_token,
+    authority::{SecretError, write_token},
     metrics::Metrics,
     signing::SigningCommand,
     store::{Store, StoreError},
@@ -50,7 +49,6 @@ pub(super) struct UnlockedState {
     /// Whether the last attempt to have something signed failed.
     pub(super) is_signing_failing: AtomicBool,
     pub(super) join_token_file: PathBuf,
-    shared_join_token_file: Option<PathBuf>,
     pub(super) admin_token: TokenFile,
     pub(super) read_token: Option<TokenFile>,
     pub(super) authority_key: PublicKey,
@@ -86,7 +84,6 @@ impl UnlockedState {
             signing_permits: Semaphore::new(MAX_CONCURRENT_SIGNATURES),
             is_signing_failing: AtomicBool::new(false),
             join_token_file: setup.join_token_file.clone(),
-            shared_join_token_file: setup.shared_join_token_file.clone(),
             admin_token: setup.admin_token.clone(),
             read_token: setup.read_token.clone(),
             authority_key: setup.core_settings.authority_signer.public(),
@@ -188,11 +185,7 @@ impl UnlockedState {
     /// Writes the join token into the file from which an operator copies it to other machines.
     pub(super) fn publish_join_token(&self, core: &RegistryCore) -> Result<(), SecretError> {
         match core.state().admission_tokens.join_token().cloned() {
-            Some(id) => join_token::publish(
-                &self.token_key.token(id),
-                &self.join_token_file,
-                self.shared_join_token_file.as_deref(),
-            ),
+            Some(id) => write_token(&self.join_token_file, &self.token_key.token(id)),
             None => Ok(()),
         }
     }

@@ -15,7 +15,7 @@ use crate::signing::{SigningCommand, SigningFault};
 /// The interval at which the size of the longest message to sign is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A signer that has failed is probed again after this long: the operator may have replaced it.
-const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The outcome of a probe.
 enum SignerProbeOutcome {

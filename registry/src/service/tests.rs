@@ -50,7 +50,6 @@ fn setup(dir: &Path, genesis_nodes: usize) -> RegistrySetup {
         },
         token_key: TokenDerivationKey::derive(&key(99)),
         signing_command: None,
-        shared_join_token_file: None,
         join_token_file: dir.join("join_token"),
         admin_token: read_or_make_bearer_token(&dir.join("admin_token"), TokenFormat::Admin)
             .unwrap(),

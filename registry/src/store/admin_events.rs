@@ -1,7 +1,7 @@
 //! The stored form of the audit trail, whose entries other events never displace.
 //!
-//! The entries are stored in `meta`, because release 0.4 ignores unknown keys but refuses unknown
-//! tables.
+//! The entries are stored in `meta`, because release 0.7 reads them there and refuses unknown
+//! tables. A table of their own would end the rollback.
 
 use std::collections::BTreeMap;
 

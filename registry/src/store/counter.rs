@@ -1,8 +1,7 @@
 //! The number of durable writes to the embedded store, in a file beside it.
 //!
 //! sled silently drops every write from the first damaged one on. The store counts its writes too,
-//! so after such a loss its count is below the one in this file. Earlier releases advance neither
-//! count.
+//! so after such a loss its count is below the one in this file.
 
 use std::{
     fs::{File, OpenOptions},

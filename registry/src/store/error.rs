@@ -13,20 +13,10 @@ use crate::{etcd::EtcdError, replica::witness::WitnessError};
 pub enum StoreError {
     /// The directory cannot be used.
     #[error("the store {path}: {source}")]
-    Io {
-        /// Directory.
-        path: PathBuf,
-        /// Cause.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// The database failed.
     #[error("the store {path}: {source}{}", hint(source))]
-    Db {
-        /// Directory.
-        path: PathBuf,
-        /// Cause.
-        source: sled::Error,
-    },
+    Db { path: PathBuf, source: sled::Error },
     /// The file with a large genesis cannot be written.
     #[error(transparent)]
     Genesis(#[from] FileError),
@@ -42,19 +32,14 @@ pub enum StoreError {
     /// A value cannot be read.
     #[error("the store holds an unreadable value in `{tree}`: {source}")]
     Value {
-        /// Table.
         tree: &'static str,
-        /// Cause.
         source: serde_json::Error,
     },
     /// The store is of another version.
     #[error(
         "the store has format {found}, this program reads {FIRST_FORMAT} and {FORMAT}; use the release that wrote it, or a newer one"
     )]
-    Format {
-        /// Version found.
-        found: u32,
-    },
+    Format { found: u32 },
     /// There is no store.
     #[error(
         "there is no store at {location}; check the location, or create one with `axolotl registry store init` (a new chain) or \
@@ -87,7 +72,6 @@ pub enum StoreError {
          the backup in its place"
     )]
     Exists {
-        /// Directory.
         location: String,
         /// Number of starts that it knows.
         starts: usize,
@@ -102,10 +86,7 @@ pub enum StoreError {
     },
     /// The store or a backup has parts that this program does not know.
     #[error("the store or its backup has an unknown entry in `{tree}`; use a newer release")]
-    UnknownEntry {
-        /// Name of the table.
-        tree: String,
-    },
+    UnknownEntry { tree: String },
     /// The store refuses a write.
     #[error(transparent)]
     Refused(#[from] StoreWriteRefusal),

@@ -1,4 +1,4 @@
-//! Migrates format 1, of release 6eadb4c. Format 2 was never released.
+//! Migrates format 1, of release 0.1. Format 2 was never released.
 //!
 //! Only `nodes` and `managed` differ. They change in one transaction with the version, so a crash
 //! leaves either format intact.

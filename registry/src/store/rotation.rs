@@ -16,7 +16,7 @@ use super::{
     backend::{StoreTable, StoreWriteBatch},
 };
 
-/// Key in `meta` of the authority keys that were replaced. Earlier releases ignore it.
+/// Key in `meta` of the authority keys that were replaced.
 const RETIRED: &str = "retired_authorities";
 
 /// Why the authority is not changed.

@@ -1,3 +1,4 @@
+use axolotl_common::params::OldestRelease;
 use axolotl_registry_core::types::owner_refusal::OwnershipCallRefusal;
 
 use super::*;
@@ -50,6 +51,10 @@ pub(crate) fn refusals() -> Vec<Notice> {
         CallRefusal::OtherChain {
             reported_genesis_hash: Hash([8; 32]),
             own_genesis_hash: genesis(),
+        },
+        CallRefusal::ReleaseTooOld {
+            release: "0.6.0".to_owned(),
+            oldest_supported: OldestRelease::OLDEST_SUPPORTED,
         },
         CallRefusal::Full,
         CallRefusal::Limits {

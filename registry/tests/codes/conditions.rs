@@ -79,9 +79,9 @@ fn status_with(sample: &Notice) -> StatusResponse {
     let mut status: StatusResponse = serde_json::from_value(json!({
         "total_nodes": 0, "healthy_nodes": 0, "min_nodes": 0, "max_nodes": 0, "target_nodes": 0, "consensus_possible": true,
         "scale_threshold": 0, "quorum": 0, "epoch": 0, "height": 1, "registration": "token", "chain_id": 7, "warnings": [sample],
-        "plan": [], "decisions": [], "nodes": {},
+        "conditions": [], "plan": [], "decisions": [], "nodes": {},
     })).unwrap();
-    status.health_conditions = Some(evaluate(&status));
+    status.health_conditions = evaluate(&status);
     // As a command reads it.
     serde_json::from_value(json!(status)).unwrap()
 }
@@ -99,7 +99,7 @@ fn webhook_alerts_prometheus_rules_and_the_status_check_agree_on_every_health_co
         let (code, severity, delay) = (&sample.code, policy.severity.code(), policy.alert_delay_s);
         assert!(codes.insert(code.clone()), "{code} is declared twice");
         let status = status_with(&sample);
-        let [condition] = status.health_conditions.as_deref().unwrap() else {
+        let [condition] = status.health_conditions.as_slice() else {
             panic!("{code}: {:?}", status.health_conditions)
         };
         assert_eq!(

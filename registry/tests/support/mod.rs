@@ -17,6 +17,7 @@ use axolotl_common::{
     signed_request::RequestSignature,
     tokens::{HEADER_TOKEN, Token},
 };
+use axolotl_registry::service::Registry;
 use axolotl_registry_server::{
     app::App,
     config::{Config, ServeArgs},
@@ -99,6 +100,17 @@ impl TestRegistry {
     pub async fn start(dir: &Path, flags: &[&str]) -> Self {
         // The store of an earlier registry in this process is closed a moment after its end.
         let app = wait_for("a start", || async { App::start(config(dir, flags)).await }).await;
+        Self::run(app, dir)
+    }
+
+    /// Also returns the handle of the registry, which keeps the store open until it is dropped.
+    pub async fn start_with_handle(dir: &Path) -> (Self, Registry) {
+        let app = App::start(config(dir, &[])).await.unwrap();
+        let handle = app.registry().clone();
+        (Self::run(app, dir), handle)
+    }
+
+    fn run(app: App, dir: &Path) -> Self {
         let (address, tls_address) = (app.address(), app.tls_address());
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(app.run_until(async {
@@ -318,12 +330,12 @@ pub fn beat(i: u8, seq: u64, height: u64) -> Heartbeat {
         block_damage: None,
         recently_ended_halt: None,
         epoch_end_certificates: Vec::new(),
-        configured_oldest_block: None,
+        configured_oldest_block: Height(1),
         damaged_block_ranges: axolotl_common::BlockRanges::default(),
         tls_expires_unix_s: None,
         pending_governance_proposal: None,
-        txpools_copied_up_to_epoch: None,
-        state_history: None,
+        txpools_copied_up_to_epoch: Epoch(u64::MAX),
+        state_history: Default::default(),
         is_data_directory_lost: false,
         is_archive_node: false,
         params: None,
@@ -334,7 +346,7 @@ pub fn beat(i: u8, seq: u64, height: u64) -> Heartbeat {
         catch_up_progress: None,
         resource_usage: None,
         last_commit_age_ms: None,
-        commit_stats: None,
+        commit_stats: Default::default(),
         is_voting: true,
         unfit_to_vote_reason: None,
         sealed_epoch: None,

@@ -25,7 +25,7 @@ pub(crate) const OWN_IMAGE: &str = "/proc/self/exe";
 /// Where the Compose file mounts the host's directory.
 const COMPOSE_MOUNT: &str = "/backup";
 /// Longest interval that `axolotl backup --every` takes.
-const MAX_INTERVAL: Duration = Duration::from_secs(366 * 86_400);
+const MAX_INTERVAL: Duration = Duration::from_hours(366 * 24);
 /// Lower bound on the backup lag that is tolerated. Test timers divide the tolerated lag, but do
 /// not speed up the archiver.
 const MIN_LAG_LIMIT: Duration = Duration::from_secs(10);

@@ -129,7 +129,6 @@ pub struct DockerArgs {
 /// Settings of containers.
 #[derive(Clone, Debug)]
 pub struct DockerConfig {
-    /// Address of the engine.
     pub engine_address: String,
     /// Several engines, which are used instead of `host`.
     pub engines: Vec<DockerEngineConfig>,
@@ -139,7 +138,6 @@ pub struct DockerConfig {
     pub genesis_nodes_timeout: Duration,
     /// Network of the containers.
     pub network: String,
-    /// Image of nodes.
     pub node_image: String,
     /// Prefix of the names of containers and volumes.
     pub name_prefix: String,
@@ -147,9 +145,7 @@ pub struct DockerConfig {
     pub memory_limit_bytes: u64,
     /// URLs at which nodes reach the registry, if they were given.
     pub registry_urls_for_nodes: Option<String>,
-    /// First port for libp2p.
     pub first_p2p_port: u16,
-    /// First port for JSON-RPC.
     pub first_rpc_port: u16,
 }
 

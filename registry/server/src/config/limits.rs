@@ -11,7 +11,7 @@ use super::docker::MIN_MEMORY_BYTES;
 const MIN_DISK_BYTES: u64 = 256 << 20;
 /// Shortest period from which disk growth is forecast: nodes measure their disks at most once a
 /// second.
-const MIN_FORECAST_WINDOW: Duration = Duration::from_secs(60);
+const MIN_FORECAST_WINDOW: Duration = Duration::from_mins(1);
 /// Fewest nodes that keep every block, so that the history never depends on a single copy.
 const MIN_FULL_COPIES: usize = 2;
 

@@ -232,7 +232,7 @@ fn observer_autoscaling_settings_need_valid_bounds_and_at_most_one_load_target()
 fn limits_of_nodes_are_read_with_their_units() {
     let limits = |flags: &[&str]| read(flags).map(|config| config.node_limits);
     let none = NodeLimits {
-        disk_forecast_window: Duration::from_secs(6 * 3_600),
+        disk_forecast_window: Duration::from_hours(6),
         ..NodeLimits::default()
     };
     assert_eq!(limits(&["--node-cpus", ""]).unwrap(), none);
@@ -246,7 +246,7 @@ fn limits_of_nodes_are_read_with_their_units() {
     let expected = NodeLimits {
         node_cpus: Some(0.5),
         node_disk_bytes: Some(20 << 30),
-        disk_forecast_window: Duration::from_secs(86_400),
+        disk_forecast_window: Duration::from_hours(24),
         full_history_node_count: Some(3),
         process_node_memory_bytes: Some(512 << 20),
     };

@@ -12,7 +12,7 @@ use axolotl_common::Hash;
 use axolotl_files::write_atomic;
 use axolotl_large_genesis::staged::{GENESIS_FILE, SUMMARY_FILE};
 use axolotl_registry::{
-    join_token,
+    authority::write_token,
     replica::Leadership,
     store::{Store, shared::SharedTables},
 };
@@ -31,7 +31,7 @@ use super::Replica;
 /// Shortest pause between two refreshes: each loads the whole store.
 const REFRESH_PAUSE: Duration = Duration::from_secs(2);
 /// Pause after a failure: the active replica may not have the genesis either.
-const RETRY_PAUSE: Duration = Duration::from_secs(60);
+const RETRY_PAUSE: Duration = Duration::from_mins(1);
 /// A download that receives nothing for this long fails.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -66,8 +66,7 @@ async fn refresh(replica: &Replica, http: &reqwest::Client) -> anyhow::Result<()
     if let Some(id) = store.join_token()? {
         let key = replica.derived_keys.token_key.clone();
         let token = key.with_imported(store.imported_join_token()?).token(id);
-        let shared = replica.config.deprecated_args.join_token_file();
-        join_token::publish(&token, &data_dir.join("join_token"), shared.as_deref())?;
+        write_token(&data_dir.join("join_token"), &token)?;
     }
 
     // The store holds the hash of the genesis only if the genesis is too large for the store.

@@ -36,7 +36,7 @@ use crate::{app::App, process};
 /// replica that was replaced meanwhile cannot write.
 const STEP_DOWN_AFTER: Duration = LEASE_TTL.saturating_add(Duration::from_secs(2));
 /// A registry that takes no input for this long is hung, and makes room for a standby.
-const HUNG_AFTER: Duration = Duration::from_secs(60);
+const HUNG_AFTER: Duration = Duration::from_mins(1);
 /// Interval at which the members of etcd are probed.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// Time for blocking work to end after the term.

@@ -91,7 +91,7 @@ fn status(failed: u64) -> StatusResponse {
         is_marked_for_development: false,
         genesis_waits_for: None,
         warnings: Vec::new(),
-        health_conditions: None,
+        health_conditions: Vec::new(),
         planned_work: Vec::new(),
         recent_decisions: Vec::new(),
         removed_nodes_kept_data: Vec::new(),
@@ -108,6 +108,14 @@ fn status(failed: u64) -> StatusResponse {
     }
 }
 
+/// Returns the status with its conditions, as the registry reports it.
+fn evaluated(status: &StatusResponse) -> StatusResponse {
+    StatusResponse {
+        health_conditions: conditions::evaluate(status),
+        ..status.clone()
+    }
+}
+
 fn codes(alerts: &[Alert]) -> Vec<(AlertStatus, &str)> {
     let code = alerts
         .iter()
@@ -117,7 +125,7 @@ fn codes(alerts: &[Alert]) -> Vec<(AlertStatus, &str)> {
 
 /// Returns the alerts that a status raises within minutes.
 fn alerts_of(status: &StatusResponse) -> Vec<Alert> {
-    let found = conditions::of(status).into_iter();
+    let found = conditions::evaluate(status).into_iter();
     found
         .filter(|one| one.severity > Severity::Info && one.alert_delay_s <= 300)
         .map(Alert::from)
@@ -135,7 +143,7 @@ fn watch(
     let status = status(failed);
     let mut sent = Vec::new();
     for at in seconds {
-        let alerts = book.compare(at * SECOND, &status);
+        let alerts = book.compare(at * SECOND, &evaluated(&status));
         let alerts = codes(&alerts).into_iter();
         sent.extend(alerts.map(|(status, code)| (at, status, code.to_owned())));
     }
@@ -201,7 +209,10 @@ fn a_failed_delivery_causes_no_further_alert() {
     let warning = OperatorWarning::AlertsUndelivered { cause };
     status.warnings.push(Notice::from(&warning));
     for second in 0..60 {
-        assert_eq!(book.compare(Duration::from_secs(second), &status), []);
+        assert_eq!(
+            book.compare(Duration::from_secs(second), &evaluated(&status)),
+            []
+        );
     }
 }
 
@@ -302,7 +313,7 @@ fn a_chain_halt_sends_one_alert_when_it_starts_and_one_when_blocks_resume() {
     let sent = (0..60).flat_map(|at| {
         book.compare(
             at * SECOND,
-            &if at < 30 { halted.clone() } else { status(0) },
+            &evaluated(&if at < 30 { halted.clone() } else { status(0) }),
         )
         .into_iter()
         .map(move |alert| format!("{at}: {}", alert.message))
@@ -322,6 +333,6 @@ fn the_alert_for_a_nearly_full_disk_is_sent_without_delay() {
     status
         .warnings
         .push(Notice::new("disk_nearly_full", "text"));
-    let sent = AlertBook::new(Severity::Warning).compare(SECOND, &status);
+    let sent = AlertBook::new(Severity::Warning).compare(SECOND, &evaluated(&status));
     assert_eq!(codes(&sent), [(AlertStatus::Firing, "disk_nearly_full")]);
 }

@@ -1,19 +1,12 @@
 //! The store in a real etcd of three members.
 
-#[path = "../../../../tests/src/etcd.rs"]
-#[allow(dead_code, unreachable_pub, reason = "shared with the cluster tests")]
-mod members;
-#[path = "../../../../tests/src/ports.rs"]
-#[allow(dead_code, unreachable_pub, reason = "shared with the cluster tests")]
-mod ports;
-
 use std::time::Duration;
 
 use axolotl_service::http_client::TlsTrust;
+use axolotl_test_host::etcd::EtcdCluster;
 use tokio::runtime::Runtime;
 use tokio_util::sync::CancellationToken;
 
-use self::members::EtcdCluster;
 use super::*;
 use crate::{
     etcd::{Etcd, EtcdOperation, EtcdSettings, EtcdTransaction},
@@ -53,7 +46,7 @@ impl Fixture {
 
     /// Deposes the leader, and returns the writer of a term that outlasts the test.
     fn elect(&self) -> EtcdTermWriter {
-        let lease = self.etcd.grant(Duration::from_secs(3_600));
+        let lease = self.etcd.grant(Duration::from_hours(1));
         let lease = self.runtime.block_on(lease).unwrap();
         self.apply(vec![EtcdOperation::Delete {
             key: LEADER.to_owned(),

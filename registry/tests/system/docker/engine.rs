@@ -17,12 +17,13 @@ use axolotl_registry::runtime::{
 };
 use axolotl_registry_docker::{DockerOptions, DockerRuntime};
 use axolotl_registry_server::{config::DockerFilterArgs, docker_filter};
+use axolotl_test_host::ports;
 use tokio::{
     net::{UnixListener, UnixStream},
     sync::{Notify, mpsc},
 };
 
-use crate::{ports, support::wait_for};
+use crate::support::wait_for;
 
 /// The image of the programs beside this test.
 pub(crate) const IMAGE: &str = "axolotl-node:test";
@@ -151,7 +152,7 @@ impl Bench {
         bench
     }
 
-    /// A runtime that reaches the engine through `axolotl-registry docker-filter`, and the filter's socket.
+    /// A runtime that reaches the engine through `axolotl registry docker-filter`, and the filter's socket.
     pub(crate) async fn behind_filter() -> (Self, PathBuf) {
         let mut bench = Self::new().await;
         let name = format!("{}filter.sock", bench.options.name_prefix);
