@@ -1,8 +1,5 @@
 //! What strangers on the registry's port may try: nodes are heard meanwhile.
 
-#[path = "../../axolotl/tests/program/open_files.rs"]
-mod open_files;
-
 use std::{
     io::ErrorKind,
     net::SocketAddr,
@@ -17,7 +14,7 @@ use axolotl_common::{
     registry_api::{ControlAnswer, NodeState, Notice},
     signed_request::HEADER_KEY,
 };
-use open_files::raise_open_files;
+use axolotl_test_host::open_files::raise_open_files;
 use reqwest::Method;
 use serde_json::json;
 use tokio::{

@@ -10,11 +10,9 @@ use axolotl_common::{KeyPair, NodeId, tokens::TokenDerivationKey};
 use axolotl_registry::runtime::{
     PortBases, ProcessLimits, ProcessOptions, ProcessRuntime, Runtime, SpawnSpec, change_queue,
 };
+use axolotl_test_host::ports;
 
-use crate::{
-    ports,
-    support::{program, wait_for},
-};
+use crate::support::{program, wait_for};
 
 fn runtime(nodes_dir: &Path, store: &str, binary: PathBuf) -> ProcessRuntime {
     let base = ports::reserve_span().unwrap();

@@ -16,7 +16,6 @@ from dataclasses import dataclass
 from pathlib import Path
 
 MODULE = re.compile(r"( *)(?:pub(?:\(.*\))? )?mod (\w+)(;| \{)")
-PATH = re.compile(r' *#\[path = "(.*)"\]')
 TEST = re.compile(r" *#\[(?:tokio::)?test\b")
 FUNCTION = re.compile(r" *(?:async )?fn (\$?\w+)")
 # A row in the table of a macro that writes tests.
@@ -50,12 +49,10 @@ def test_names(file: Path, directory: Path, prefix: str) -> Iterator[str]:
     """Yields the tests of a file and of its modules, whose files are in `directory`."""
     text = file.read_text(encoding="utf-8")
     inline: list[str] = []
-    path, is_test = None, False
+    is_test = False
     for line in text.splitlines():
         if inline and line == "    " * (len(inline) - 1) + "}":
             inline.pop()
-        elif found := PATH.match(line):
-            path = file.parent / found[1]
         elif TEST.match(line):
             is_test = True
         elif is_test and (found := FUNCTION.match(line)):
@@ -66,14 +63,13 @@ def test_names(file: Path, directory: Path, prefix: str) -> Iterator[str]:
             inline.append(found[2])
         elif found:
             nested = directory.joinpath(*inline, found[2])
-            module = path or nested.with_suffix(".rs")
+            module = nested.with_suffix(".rs")
             if not module.exists():
                 module = nested / "mod.rs"
             # Cargo reports a missing file better.
             if module.exists():
                 below = prefix + "::".join([*inline, found[2], ""])
-                yield from test_names(module, path.parent if path else nested, below)
-            path = None
+                yield from test_names(module, nested, below)
 
 
 def workspace_tests() -> Iterator[Test]:

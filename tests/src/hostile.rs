@@ -1,8 +1,5 @@
 //! Four nodes with a genesis of their own, hostile transactions, and honest transfers beside them.
 
-#[path = "../../node/ledger/tests/support/hostile.rs"]
-pub mod rows;
-
 use std::{
     collections::VecDeque,
     fs,
@@ -20,10 +17,10 @@ use axolotl_common::{
     Member, PublicKey,
     genesis::{AxolotlGenesis, DEV_BALANCE_HEX, DEV_CHAIN_ID, dev_genesis},
 };
+use axolotl_test_ledger::hostile::Row;
 use serde_json::{Map, Value, json};
 use tokio::{process::Command, sync::watch, task::JoinHandle};
 
-use self::rows::Row;
 use crate::{
     Cluster, HandNode, Options, binaries, cluster::CALL, load::FEES, ports::free_port, processes,
     times::Latencies, wait,

@@ -27,7 +27,6 @@ pub mod dice;
 pub mod docker;
 pub mod document;
 pub mod engine_proxy;
-pub mod etcd;
 pub mod ethers;
 pub mod events;
 pub mod files;
@@ -47,7 +46,6 @@ pub mod membership;
 pub mod middleman;
 pub mod monitoring;
 pub mod old_history;
-pub mod ports;
 pub mod posts;
 pub mod processes;
 pub mod python;
@@ -63,6 +61,7 @@ pub mod wait;
 
 // Only the test binaries use it; Cargo.toml says why it is no dev-dependency.
 use alloy_provider as _;
+pub use axolotl_test_host::{etcd, ports};
 pub use cluster::Cluster;
 pub use dice::Dice;
 pub use docker::DockerCluster;

@@ -6,12 +6,12 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_test_host::silent_readers::{AHEAD, OUTPUT_BYTES, SilentReaders, returning};
 use serde_json::{Value, json};
 
 use crate::{
     chain::Solo,
     harness::{DEADLINE, Node, client, until},
-    silent_readers::{AHEAD, OUTPUT_BYTES, SilentReaders, returning},
 };
 
 /// So many of them are ended, and replaced, before the test ends.

@@ -11,11 +11,10 @@ use std::{
 use anyhow::{Context, anyhow, ensure};
 use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::Problem;
+pub(crate) use axolotl_test_host::ports::free_port;
 use parking_lot::{RwLock, RwLockReadGuard};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
-
-pub(crate) use crate::ports::free_port;
 
 /// No test waits longer for a single condition.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(30);

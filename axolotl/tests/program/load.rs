@@ -4,6 +4,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use alloy_primitives::keccak256;
 use anyhow::{Context, ensure};
+use axolotl_test_host::open_files::raise_open_files;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -13,7 +14,6 @@ use tokio::{
 use crate::{
     chain::{Call, Solo},
     harness::{Node, until},
-    open_files::raise_open_files,
 };
 
 /// Connections of an idle crowd.

@@ -15,14 +15,8 @@ mod directory;
 mod framing;
 mod harness;
 mod load;
-mod open_files;
-#[path = "../../../tests/src/ports.rs"]
-#[allow(dead_code, unreachable_pub, reason = "shared with the cluster tests")]
-mod ports;
 mod registry;
 mod signals;
-mod silent_readers;
 mod stand_in;
 mod system;
-mod tmpfs;
 mod transactions;

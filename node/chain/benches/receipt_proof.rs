@@ -2,9 +2,6 @@
 //! `cargo bench -p axolotl-chain --bench receipt_proof`.
 #![allow(clippy::unwrap_used, missing_docs, reason = "as in tests")]
 
-#[path = "../src/tests/support/mod.rs"]
-mod support;
-
 use std::time::Instant;
 
 use axolotl_chain::{
@@ -12,8 +9,7 @@ use axolotl_chain::{
     receipt_proof::{ReceiptProof, verify},
 };
 use axolotl_ledger::block::encode_record;
-
-use self::support::{
+use axolotl_test_chain::{
     authority, block_txs, receipt_proof,
     recovery::{built, decided, open_four, planned_record},
 };

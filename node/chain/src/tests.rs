@@ -6,11 +6,13 @@ mod legacy;
 mod lost_tails;
 mod reader;
 mod scrub;
+#[allow(dead_code, unreachable_pub, reason = "also axolotl-test-chain")]
 pub(crate) mod support;
 
 use std::{
     collections::BTreeMap,
     fs,
+    ops::Range,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -22,6 +24,10 @@ use std::{
 use alloy_primitives::{Address, B256};
 use axolotl_common::{Epoch, EpochRecord, Height, NodeId, VolumeId, membership::RecordKind};
 use axolotl_ledger::{Block, BlockAttributes, NoTimeLimit, Transaction, block::encode_record};
+use axolotl_storage::{
+    block_log::{BLOCK_LOG_OPTIONS, BlockRecord},
+    record_log::{LogScanItem, RECORD_HEADER_BYTES, RecordLogReader},
+};
 
 use self::support::*;
 use crate::*;
@@ -178,21 +184,41 @@ fn a_process_killed_between_append_and_publish_keeps_what_was_published() {
     }
 }
 
-/// Flips a bit in the record of a block.
-fn damage(dir: &Path, chain: &Chain, height: u64) {
-    let block = chain
-        .raw_blocks(Height(height), 1, 1)
-        .unwrap()
-        .remove(0)
-        .encoded_block;
-    let path = segment(dir);
-    let mut bytes = fs::read(&path).unwrap();
-    let at = bytes
-        .windows(block.len())
-        .position(|w| w == &block[..])
-        .unwrap();
-    bytes[at + block.len() / 2] ^= 1;
-    fs::write(&path, bytes).unwrap();
+/// A block's record in the first segment of the block log.
+struct LoggedBlock {
+    version: u8,
+    height: Height,
+    bytes: Range<usize>,
+}
+
+/// Returns the undamaged records of blocks, in the order of the log.
+fn block_records(dir: &Path) -> Vec<LoggedBlock> {
+    let log = RecordLogReader::open(&dir.join("blocks"), BLOCK_LOG_OPTIONS).unwrap();
+    let logged_block = |item: Result<LogScanItem, _>| {
+        let LogScanItem::Record(record) = item.unwrap() else {
+            return None;
+        };
+        let start = record.position as usize;
+        Some(LoggedBlock {
+            version: record.payload[0],
+            bytes: start..start + RECORD_HEADER_BYTES as usize + record.payload.len(),
+            height: BlockRecord::parse(record.payload).ok()?.height(),
+        })
+    };
+    log.records(0).filter_map(logged_block).collect()
+}
+
+fn flip(dir: &Path, at: usize, bit: u8) {
+    let mut bytes = fs::read(segment(dir)).unwrap();
+    bytes[at] ^= 1 << bit;
+    fs::write(segment(dir), bytes).unwrap();
+}
+
+/// Flips a bit in the middle of a block's record.
+fn damage(dir: &Path, height: u64) {
+    let mut records = block_records(dir).into_iter();
+    let record = records.find(|record| record.height.0 == height).unwrap();
+    flip(dir, record.bytes.start.midpoint(record.bytes.end), 0);
 }
 
 #[test]
@@ -204,7 +230,7 @@ fn replay_stops_at_a_damaged_block_above_the_checkpoint() {
     );
     grow(&chain, 12);
     grow(&peer, 20);
-    damage(dir.path(), &chain, 7);
+    damage(dir.path(), 7);
     drop(chain);
     for to in [9, 20] {
         let chain = open(dir.path(), options(2));
@@ -240,7 +266,7 @@ fn two_nodes_with_different_damaged_blocks_repair_each_other() {
     let [low, high] = [(&dirs[0], 4), (&dirs[1], 9)].map(|(dir, height)| {
         let chain = open(dir.path(), options(NEVER));
         grow(&chain, 12);
-        damage(dir.path(), &chain, height);
+        damage(dir.path(), height);
         drop(chain);
         open(dir.path(), options(NEVER))
     });

@@ -3,7 +3,7 @@
 //! The [`Validator`] is a pure state machine: it takes the time and an [`Input`], and returns a
 //! list of [`Effect`]s. It has no clock, randomness, threads, disk or network. Its caller, the
 //! *shell*, performs the effects. That lets a seeded simulator run the production code, in
-//! `tests/simulation.rs`.
+//! `tests/simulator`.
 //!
 //! A validator has two parts. The [`Driver`] decides blocks, and is described on this page. The
 //! [`agent`] follows the registry: it takes part in the recovery of a lost quorum, and keeps the

@@ -12,8 +12,4 @@
 pub mod engine;
 mod inbox_budget;
 pub mod sync;
-/// A small chain for tests, shared with the tests of `axolotl-chain`.
-#[cfg(test)]
-#[path = "../../chain/src/tests/support/mod.rs"]
-mod test_chain;
 pub mod transactions;

@@ -2,15 +2,12 @@
 //! `cargo bench -p axolotl-ledger --bench account_rules`.
 #![allow(clippy::unwrap_used, reason = "as in tests")]
 
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::time::Instant;
 
 use alloy_primitives::{Address, Bytes};
 use axolotl_common::limits::{DEFAULT_GAS_LIMIT, MIN_TRANSACTION_GAS, SLOWEST_GAS_PER_MS};
+use axolotl_test_ledger::*;
 use serde_json::json;
-use support::*;
 
 const RULES: Address = Address::repeat_byte(0x88);
 

@@ -2,17 +2,7 @@
 //!
 //! Each row is one block with one transaction of so much gas, executed to its end; with a text only rows
 //! whose name holds it. Slowest last.
-#![allow(
-    clippy::unwrap_used,
-    missing_docs,
-    unreachable_pub,
-    reason = "as in tests"
-)]
-
-#[path = "../tests/support/hostile.rs"]
-mod hostile;
-#[path = "../tests/support/mod.rs"]
-mod support;
+#![allow(clippy::unwrap_used, reason = "as in tests")]
 
 use std::time::Instant;
 
@@ -20,8 +10,7 @@ use alloy_consensus::{TxEip1559, TxEip7702};
 use alloy_primitives::TxKind;
 use axolotl_common::limits::{MAX_MAX_CODE_BYTES, TRANSACTION_GAS_CAP};
 use axolotl_ledger::{Block, Tx};
-use hostile::Row;
-use support::*;
+use axolotl_test_ledger::{hostile::Row, *};
 
 /// Slots of each contract with large storage, unless `slots=N` says otherwise.
 const SLOTS: u64 = 100_000;

@@ -2,14 +2,11 @@
 //! `cargo bench -p axolotl-ledger --bench transfers -- [accounts] [transfers]`.
 #![allow(clippy::unwrap_used, reason = "as in tests")]
 
-#[path = "../tests/support/mod.rs"]
-mod support;
-
 use std::time::Instant;
 
 use alloy_primitives::{Address, TxKind, U256, keccak256};
 use axolotl_ledger::{Account, Block, MemoryState, StateDiff, Tx, update_root};
-use support::*;
+use axolotl_test_ledger::*;
 
 fn main() {
     // cargo passes flags of its own, which are no numbers.

@@ -11,12 +11,10 @@ use axolotl_ledger::{
     execution::{AccountRulesCheck, MAX_RULE_GAS, check_account_rules},
     permissions::{PERMISSIONS_ADDRESS, permissions_code},
 };
+use axolotl_test_ledger::*;
 use serde_json::{Value, json};
 
-use crate::{
-    params::{carry, offer, record, set},
-    support::*,
-};
+use crate::params::{carry, offer, record, set};
 
 const RULES: Address = Address::repeat_byte(0x88);
 const SOMEONE: TxKind = TxKind::Call(Address::repeat_byte(1));

@@ -1,6 +1,5 @@
 //! Blocks: built, encoded, executed, refused.
 
-use crate::support::*;
 use alloy_consensus::{Header, TxEip1559, TxEip2930, TxEip7702, TxLegacy};
 use alloy_eips::eip2930::{AccessList, AccessListItem};
 use alloy_primitives::{Address, B64, B256, Bloom, Bytes, TxKind, U256, keccak256};
@@ -13,6 +12,7 @@ use axolotl_ledger::{
     state::account_key,
     state_root_from_scratch,
 };
+use axolotl_test_ledger::*;
 use serde_json::json;
 
 const HERE: TxKind = TxKind::Call(Address::repeat_byte(0x11));

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::*;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use axolotl_ledger::{
     CallError, CallOutcome, CallRequest, NoTimeLimit, StateOverride, StateOverrides, call,
     estimate_gas, state_root_from_scratch,
 };
+use axolotl_test_ledger::*;
 use serde_json::json;
 
 const CAP: u64 = 50_000_000;

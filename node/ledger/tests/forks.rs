@@ -1,6 +1,5 @@
 //! Forks that records activate.
 
-use crate::support::*;
 use alloy_primitives::{Bytes, TxKind, U256, keccak256};
 use axolotl_common::{
     Epoch, EpochRecord, Fork, ForkActivation, ForkChange, ForkSchedule, Height, ValidatorSet,
@@ -12,6 +11,7 @@ use axolotl_ledger::{
     fork_schedule,
     forks::FORKS_ADDRESS,
 };
+use axolotl_test_ledger::*;
 
 /// A chain whose genesis names no fork after Prague.
 fn chain() -> TestChain {

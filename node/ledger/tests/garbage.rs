@@ -2,13 +2,13 @@
 
 use std::sync::OnceLock;
 
-use crate::support::*;
 use alloy_consensus::{ReceiptEnvelope, TxType};
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, B256, Bytes, Log, TxKind, U256, hex};
 use axolotl_common::ChainId;
 use axolotl_common::{Epoch, EpochRecord, Height, membership::RecordKind};
 use axolotl_ledger::{Account, Block, BlockAttributes, Receipt, Transaction, block::encode_record};
+use axolotl_test_ledger::*;
 use proptest::prelude::*;
 
 /// A block with some of everything in it.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::support::*;
 use alloy_primitives::{Address, B256, Bytes, U256, keccak256};
 use alloy_trie::{
     EMPTY_ROOT_HASH, KECCAK_EMPTY, TrieAccount,
@@ -13,6 +12,7 @@ use axolotl_ledger::{
     ChainSpec, EthereumFork, FieldFault, FlatState, ForkConfigFault, MemoryState,
     state::{account_key, stored_root},
 };
+use axolotl_test_ledger::*;
 use serde_json::{Value, json};
 
 fn faults(document: Value) -> Vec<String> {

@@ -5,12 +5,12 @@ use std::{
     time::Duration,
 };
 
-use crate::support::*;
 use alloy_primitives::{Address, Bytes, TxKind, U256};
 use axolotl_ledger::{
     CallError, CallRequest, Cores, ExecutionError, StateOverrides, TimeLimit, Tx, call,
     estimate_gas, execute_block,
 };
+use axolotl_test_ledger::*;
 use serde_json::json;
 
 const LOOP: Address = Address::repeat_byte(0x73);

@@ -1,7 +1,6 @@
 //! The bytes of logs in a block are bounded, for builder and checker alike, and receipts never take more
 //! than the limits of the genesis reckon with.
 
-use crate::support::*;
 use alloy_consensus::{TxEip1559, TxType};
 use alloy_primitives::{Address, B256, Bytes, Log, TxKind, U256};
 use alloy_rlp::Encodable;
@@ -10,6 +9,7 @@ use axolotl_ledger::{
     Block, EthereumFork, ExecutionError, InvalidBlock, Receipt, SenderSkipReason, TransactionError,
     receipts::log_bytes,
 };
+use axolotl_test_ledger::*;
 use serde_json::json;
 
 const LOGGER: Address = Address::repeat_byte(0x77);

@@ -19,5 +19,4 @@ mod replay;
 mod roots;
 mod snapshot;
 mod standard_contracts;
-mod support;
 mod transactions;

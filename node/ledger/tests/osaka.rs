@@ -1,12 +1,12 @@
 //! The rules of Osaka, by the vectors of each EIP, and the switch to them by the time of a block.
 
-use crate::support::*;
 use alloy_consensus::{Header, TxEip1559};
 use alloy_primitives::{Address, Bytes, TxKind, U256, address, hex};
 use axolotl_ledger::{
     Block, BlockAttributes, CallOutcome, CallRequest, EthereumFork, ExecutionError, InvalidBlock,
     NoTimeLimit, StateOverride, StateOverrides, TransactionError, call, estimate_gas,
 };
+use axolotl_test_ledger::*;
 
 const HERE: Address = Address::repeat_byte(0x11);
 const CAP: u64 = 16_777_216;

@@ -19,9 +19,8 @@ use axolotl_ledger::{
     permissions::PERMISSIONS_ADDRESS,
     state_root_from_scratch,
 };
+use axolotl_test_ledger::*;
 use serde_json::{Value, json};
-
-use crate::support::*;
 
 const TREASURY: Address = Address::repeat_byte(0x7e);
 const SOMEONE: TxKind = TxKind::Call(Address::repeat_byte(1));

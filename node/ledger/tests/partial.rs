@@ -6,10 +6,9 @@ use axolotl_ledger::{
     PartialBlock, Tx,
     permissions::{PERMISSIONS_ADDRESS, permissions_code},
 };
+use axolotl_test_ledger::*;
 use proptest::{prelude::*, sample::Index};
 use serde_json::{Map, Value, json};
-
-use crate::support::*;
 
 const STORER: Address = Address::repeat_byte(0x51);
 const REVERTER: Address = Address::repeat_byte(0x52);

@@ -9,9 +9,8 @@ use axolotl_ledger::{
     NoTimeLimit, SenderSkipReason, StateOverrides, TransactionError, estimate_gas,
     permissions::{PERMISSIONS_ADDRESS, permissions_code},
 };
+use axolotl_test_ledger::{Queue, TestChain, deploy, genesis, storer, user};
 use serde_json::{Value, json};
-
-use crate::support::{Queue, TestChain, deploy, genesis, storer, user};
 
 const ADMINISTRATOR: u64 = 0;
 const DEPLOYER: u64 = 1;

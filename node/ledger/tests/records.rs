@@ -1,6 +1,5 @@
 //! The records that blocks may carry, or must.
 
-use crate::support::*;
 use alloy_primitives::{Address, Bytes, TxKind};
 use axolotl_common::{
     ApprovableDecision, Approval, Epoch, EpochRecord, Hash, Height, KeyPair, SignedRecord,
@@ -14,6 +13,7 @@ use axolotl_ledger::{
     block::{BlockError, encode_record},
     read_header,
 };
+use axolotl_test_ledger::*;
 
 const HERE: TxKind = TxKind::Call(Address::repeat_byte(0x11));
 

@@ -2,7 +2,6 @@
 
 use std::{cell::Cell, collections::BTreeSet};
 
-use crate::support::*;
 use alloy_consensus::{Header, Transaction as _, TxLegacy};
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use alloy_rpc_types_trace::geth::{CallConfig, GethDebugTracingOptions, GethTrace};
@@ -14,6 +13,7 @@ use axolotl_ledger::{
     state::{account_key, accounts_page, slot_key, slots_page},
     update_root,
 };
+use axolotl_test_ledger::*;
 use serde_json::{Value, json};
 
 const STORER: Address = Address::repeat_byte(0x71);

@@ -1,8 +1,5 @@
 //! The state root is the one from scratch, whatever happens to the state.
 
-#[path = "support/histories.rs"]
-mod histories;
-
 use std::{
     collections::BTreeMap,
     sync::{
@@ -11,7 +8,6 @@ use std::{
     },
 };
 
-use crate::support::*;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, keccak256};
 use alloy_trie::{Nibbles, proof::verify_proof};
 use axolotl_ledger::{
@@ -22,7 +18,7 @@ use axolotl_ledger::{
     },
     state_root_from_scratch, update_root,
 };
-use histories::*;
+use axolotl_test_ledger::{histories::*, *};
 use proptest::prelude::*;
 use serde_json::json;
 

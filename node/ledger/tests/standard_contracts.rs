@@ -2,7 +2,6 @@
 //!
 //! Results are compared with alloy's encoding, byte for byte.
 
-#[path = "support/assembler.rs"]
 mod assembler;
 
 use std::{env, fs, path::Path};
@@ -14,10 +13,10 @@ use axolotl_ledger::{
     standard_contracts::{self, CREATE2_DEPLOYER, MULTICALL3, StandardContractSelection},
     state::account_key,
 };
+use axolotl_test_ledger::{CHAIN, TestChain, deploy, genesis, storer, user};
 use serde_json::json;
 
 use self::assembler::assemble;
-use crate::support::{CHAIN, TestChain, deploy, genesis, storer, user};
 
 /// Returns its input.
 const ECHO: Address = Address::repeat_byte(0xe1);

@@ -1,11 +1,11 @@
 //! Transactions: which are accepted, and the errors of the others.
 
-use crate::support::*;
 use alloy_consensus::{SignableTransaction, TxEip1559, TxEip7702, TxLegacy};
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, Bytes, Signature, TxKind, U256, address, hex, keccak256};
 use axolotl_common::{ChainId, limits::MAX_MAX_TRANSACTION_BYTES};
 use axolotl_ledger::{EthereumFork, SenderSkipReason, Transaction, TransactionError};
+use axolotl_test_ledger::*;
 
 const HERE: TxKind = TxKind::Call(Address::repeat_byte(0x11));
 

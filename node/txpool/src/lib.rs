@@ -24,10 +24,6 @@ mod queue;
 mod recent;
 mod reserve;
 mod room;
-/// A small chain for tests, shared with those of `axolotl-chain`.
-#[cfg(test)]
-#[path = "../../chain/src/tests/support/mod.rs"]
-mod test_chain;
 #[cfg(test)]
 mod tests;
 mod throughput;

@@ -5,9 +5,9 @@ use std::{
 
 use alloy_primitives::{Address, U256};
 use axolotl_ledger::{AccountRole, SenderSkipReason, Tx, TxSource};
+use axolotl_test_chain::{Call, GWEI, signer, spec};
 
 use super::*;
-use crate::test_chain::{Call, GWEI, signer, spec};
 
 pub(super) const BASE_FEE: u64 = GWEI as u64;
 pub(super) const TO: Address = Address::repeat_byte(9);

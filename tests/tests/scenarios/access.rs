@@ -231,7 +231,7 @@ async fn check_complete(
         }
         Server::NodeAdmin => &["node/src/admin.rs"],
         Server::NodeRpc => &["node/rpc/src/http.rs"],
-        Server::Gateway => &["gateway/src/http.rs", "registry/pages/src/explorer.rs"],
+        Server::Gateway => &["gateway/src/http.rs", "common/pages/src/explorer.rs"],
     };
 
     // These servers describe no routes, so those in their source are counted.

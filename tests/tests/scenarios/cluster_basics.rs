@@ -7,10 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::open_files::raise_open_files;
 use anyhow::{Context, ensure};
 use axolotl_client::accounts::SigningAccount;
 use axolotl_common::registry_api::{DiscoverResponse, EventKind, StatusResponse};
+use axolotl_test_host::open_files::raise_open_files;
 use axolotl_tests::{
     Cluster, Options, binaries, checks,
     cluster::START,

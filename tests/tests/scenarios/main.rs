@@ -14,8 +14,3 @@ mod own_chain;
 mod quorum_loss;
 mod released_interface;
 mod system;
-
-#[path = "../../../axolotl/tests/program/open_files.rs"]
-mod open_files;
-#[path = "../../../axolotl/tests/program/silent_readers.rs"]
-mod silent_readers;

@@ -6,6 +6,7 @@
     reason = "a test program; clippy knows test functions, but not what they call"
 )]
 
+mod cargo_lock;
 mod decoders;
 mod documents;
 mod language;
@@ -66,7 +67,7 @@ const ONLY_IN: [(&str, &[&str]); 14] = [
     ("sled", &["registry/src/store"]),
     (
         "tikv_jemallocator",
-        &["axolotl/allocator/src", "node/consensus/tests/simulation"],
+        &["axolotl/allocator/src", "tests/simulator/tests/simulation"],
     ),
     ("tokio_rustls", &["common/service/src/tls"]),
     ("tracing_subscriber", &["common/service/src/telemetry"]),
@@ -159,7 +160,7 @@ const NODE_MODULES: [(&str, &[&str]); 25] = [
 
 /// Packages, each with those of our own that it may depend on. Between packages Cargo sees to the direction; this
 /// holds which one was meant.
-const PACKAGES: [(&str, &[&str]); 42] = [
+const PACKAGES: [(&str, &[&str]); 47] = [
     ("common", &[]),
     ("common/files", &["userfile"]),
     ("common/jsonrpc", &["common", "service"]),
@@ -167,6 +168,7 @@ const PACKAGES: [(&str, &[&str]); 42] = [
     ("common/metrics", &[]),
     ("common/mutants", &[]),
     ("common/old-chain", &["files", "userfile"]),
+    ("common/pages", &[]),
     ("common/service", &["metrics", "userfile"]),
     ("common/settings", &["userfile"]),
     ("common/shares", &[]),
@@ -182,6 +184,7 @@ const PACKAGES: [(&str, &[&str]); 42] = [
             "service",
             "settings",
             "shares",
+            "userfile",
         ],
     ),
     ("model", &["common", "registry-core"]),
@@ -204,7 +207,7 @@ const PACKAGES: [(&str, &[&str]); 42] = [
         "node/rpc",
         &[
             "chain", "common", "jsonrpc", "ledger", "metrics", "pages", "service", "shares",
-            "txpool",
+            "txpool", "userfile",
         ],
     ),
     (
@@ -239,11 +242,11 @@ const PACKAGES: [(&str, &[&str]); 42] = [
             "shares",
             "storage",
             "txpool",
+            "userfile",
         ],
     ),
     ("registry/core", &["common"]),
     ("registry/core/mutants", &["common"]),
-    ("registry/pages", &[]),
     ("registry/runtime", &["common", "registry-core", "userfile"]),
     (
         "registry/kubernetes",
@@ -265,6 +268,7 @@ const PACKAGES: [(&str, &[&str]); 42] = [
             "registry-runtime",
             "service",
             "settings",
+            "userfile",
         ],
     ),
     (
@@ -282,6 +286,7 @@ const PACKAGES: [(&str, &[&str]); 42] = [
             "service",
             "settings",
             "storage",
+            "userfile",
         ],
     ),
     (
@@ -290,7 +295,9 @@ const PACKAGES: [(&str, &[&str]); 42] = [
     ),
     (
         "tools/client",
-        &["common", "files", "ledger", "service", "settings"],
+        &[
+            "common", "files", "ledger", "service", "settings", "userfile",
+        ],
     ),
     (
         "tools/bench",
@@ -308,6 +315,7 @@ const PACKAGES: [(&str, &[&str]); 42] = [
             "old-chain",
             "service",
             "storage",
+            "userfile",
         ],
     ),
     (
@@ -330,19 +338,26 @@ const PACKAGES: [(&str, &[&str]); 42] = [
             "service",
             "settings",
             "storage",
+            "userfile",
         ],
     ),
     ("axolotl", &[ALL]),
     ("axolotl/allocator", &[]),
     ("tests", &[ALL]),
     ("tests/decoders", &[ALL]),
+    ("tests/simulator", &["common", "consensus", "registry-core"]),
+    (
+        "tests/simulator/mutants",
+        &["common", "consensus", "registry-core"],
+    ),
+    ("tests/support/chain", &["chain", "common", "ledger"]),
+    ("tests/support/host", &[]),
+    ("tests/support/ledger", &["common", "ledger"]),
 ];
 
-/// What the tests of a package may use beyond that: the simulator drives the registry's core with the
-/// validators, the pool is tried with the transactions of the chain's tests, and the registry as it is assembled.
-const TESTED_WITH: [(&str, &str); 7] = [
-    ("node/consensus", "registry-core"),
-    ("node/consensus/mutants", "registry-core"),
+/// What the tests of a package may use beyond that: the pool is tried with a real chain, and the registry as it is
+/// assembled. The tests of any package may use those in `tests/support`.
+const TESTED_WITH: [(&str, &str); 5] = [
     ("node/txpool", "chain"),
     ("registry", "registry-server"),
     ("registry", "tools"),
@@ -589,7 +604,7 @@ fn the_listed_pure_modules_and_deciding_types_exist() {
 fn the_simulator_copies_no_decision_logic() {
     let mut faults = Vec::new();
     for source in sources() {
-        if !source.path.starts_with("node/consensus/tests/") {
+        if !source.path.starts_with("tests/simulator/") {
             continue;
         }
         for (line, code) in (1..).zip(&source.code) {
@@ -673,19 +688,6 @@ fn no_machine_specific_path_is_committed() {
 }
 
 #[test]
-fn every_crate_comes_from_the_public_registry() {
-    let lock = fs::read_to_string(repository().join("Cargo.lock")).unwrap();
-    let known = "registry+https://github.com/rust-lang/crates.io-index";
-    let faults: Vec<String> = lock
-        .lines()
-        .filter_map(|line| line.strip_prefix("source = "))
-        .filter(|source| source.trim_matches('"') != known)
-        .map(str::to_owned)
-        .collect();
-    report("a crate from elsewhere", &faults);
-}
-
-#[test]
 fn packages_depend_in_one_direction() {
     let mut faults = Vec::new();
     for (package, allowed) in PACKAGES {
@@ -694,7 +696,7 @@ fn packages_depend_in_one_direction() {
             let Some(ours) = dependency.strip_prefix("axolotl-") else {
                 continue;
             };
-            let of_tests = TESTED_WITH.contains(&(package, ours));
+            let of_tests = ours.starts_with("test-") || TESTED_WITH.contains(&(package, ours));
             let is_allowed = allowed.contains(&ALL)
                 || allowed.contains(&ours)
                 || (of_tests && !normal.contains(&dependency));

@@ -263,7 +263,7 @@ fn the_source_rules_detect_sample_violations() {
     let named = [(3, "a"), (4, "d"), (6, "e")].map(|(line, name)| (line, name.to_owned()));
     assert_eq!(modules_named(&group), named);
     let normal = dependencies_in("node/consensus", |section| section == "dependencies");
-    assert!(dependencies("node/consensus").contains("rand") && !normal.contains("rand"));
+    assert!(dependencies("node/consensus").contains("proptest") && !normal.contains("proptest"));
     assert!(dependencies("tests").contains("tokio"));
     assert!(dependencies("node").contains("axolotl-ledger"));
 }

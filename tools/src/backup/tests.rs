@@ -16,6 +16,7 @@ use axolotl_common::{
     registry_api::{ArchivedBlock, ArchiverReport, ArchiverReportResponse, BackupSource, Problem},
     registry_backup,
 };
+use axolotl_test_chain::{authority, recovery::grow_by};
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
@@ -27,10 +28,7 @@ use super::{
     target::{BackupDestination, BackupRetention, PARTIAL},
     *,
 };
-use crate::snapshot::tests::{
-    HIGH_ORIGIN, Workdir,
-    support::{authority, recovery::grow_by},
-};
+use crate::snapshot::tests::{HIGH_ORIGIN, Workdir};
 
 const PASSWORD: &str = "a password";
 
@@ -470,7 +468,7 @@ async fn only_the_stream_of_new_blocks_is_exempt_from_the_limits() {
     let mut live = session.open_live_stream(&node, Height(1)).await.unwrap();
     assert!(site.last_request_head.lock().contains("cpu_percent=100 "));
     let read_all = async { while live.chunk().await.unwrap().is_some() {} };
-    let read = tokio::time::timeout(Duration::from_secs(60), read_all).await;
+    let read = tokio::time::timeout(Duration::from_mins(1), read_all).await;
     read.expect("at the limited rate this takes days");
     assert_eq!(live.received_bytes, BYTES as u64);
 }

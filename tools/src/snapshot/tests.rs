@@ -1,17 +1,14 @@
-#[path = "../../../node/chain/src/tests/support/mod.rs"]
-pub(crate) mod support;
-
 use axolotl_chain::{RecordActivationError, SnapshotFileError};
 use axolotl_common::{
     Height, Member, NodeId, Origin, SignedRecord,
     recovery::{ChainRestartFault, InvalidRecord, RecordRejection},
 };
 use axolotl_storage::{DataDir, data_dir::VolumeIdentity};
-
-use self::support::{
+use axolotl_test_chain::{
     recovery::{grow_by, key},
     spec_of,
 };
+
 use super::*;
 use crate::{
     approvals::RecordsArgs,

@@ -4,11 +4,11 @@
 use alloy_primitives::keccak256;
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::JsonRpcClient;
+use axolotl_test_host::tmpfs::{Tmpfs, run};
 
 use crate::{
     chain::{Call, Solo},
     harness::{DEADLINE, until},
-    tmpfs::{Tmpfs, run},
 };
 
 /// Gives a file system another size.

@@ -12,13 +12,10 @@ use axolotl_ledger::{
     update_root,
 };
 use axolotl_storage::{schema::Checkpoint, state_store::StateHistoryRetention};
+use axolotl_test_ledger::histories::{self, cases, changes, diff_of, key, leaves_of, slot};
 use proptest::prelude::*;
 
 use super::*;
-use histories::{cases, changes, diff_of, key, leaves_of, slot};
-
-#[path = "../../../ledger/tests/support/histories.rs"]
-mod histories;
 
 const SECONDS_PER_BLOCK: u64 = 10;
 

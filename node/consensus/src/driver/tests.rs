@@ -1,4 +1,4 @@
-//! Small tables of steps. What needs time, loss and crashes is in `tests/simulation.rs`.
+//! Small tables of steps. What needs time, loss and crashes is in `tests/simulator`.
 
 mod floods;
 mod heavy;

@@ -47,8 +47,9 @@ pub fn is_of_newer_release(bytes: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use axolotl_test_chain::{authority, spec};
+
     use super::*;
-    use crate::test_chain::{authority, spec};
 
     #[test]
     fn a_gossiped_epoch_record_round_trips_and_malformed_or_newer_formats_do_not_decode() {

@@ -4,9 +4,8 @@ use axolotl_chain::StorageOptions;
 use axolotl_common::{Epoch, Hash, Height, KeyPair};
 use axolotl_ledger::Tx;
 use axolotl_network::{NetworkConfig, PeerStatus};
+use axolotl_test_chain::{Call, append, open, signer};
 use axolotl_txpool::{SenderState, TxPoolLimits};
-
-use crate::test_chain::{Call, append, open, signer};
 
 use super::*;
 

@@ -1,9 +1,9 @@
 use alloy_consensus::Header;
+use axolotl_test_chain::{Call, GWEI};
 
 use super::*;
 use crate::{
     TxOrigin, TxPoolLimits,
-    test_chain::{Call, GWEI},
     tests::{TO, rich, tx, txpool},
 };
 

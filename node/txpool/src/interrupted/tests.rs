@@ -2,8 +2,8 @@ use std::{sync::Arc, time::Duration};
 
 use alloy_primitives::{Address, B256};
 use axolotl_ledger::Tx;
+use axolotl_test_chain::{GWEI, signer};
 
-use crate::test_chain::{GWEI, signer};
 use crate::{
     interrupted::{INTERRUPTED_MAX, InterruptedTransactions},
     tests::{BASE_FEE, drain, rich, tx, txpool},

@@ -2,6 +2,7 @@ use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use alloy_primitives::B256;
 use axolotl_common::crypto::random_bytes;
+use axolotl_test_chain::{CHAIN_ID, Call, GWEI, spec};
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -9,7 +10,6 @@ use super::{
     format::{ParsedJournal, Salt, encode, header, parse},
     *,
 };
-use crate::test_chain::{CHAIN_ID, Call, GWEI, spec};
 use crate::{
     InterruptionStatus, TxOrigin, TxPool, TxPoolError,
     tests::{BASE_FEE, rich, tx},

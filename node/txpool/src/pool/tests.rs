@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use alloy_primitives::{Address, U256};
 use axolotl_ledger::Tx;
+use axolotl_test_chain::{Call, GWEI, signer};
 use proptest::prelude::*;
 
-use crate::test_chain::{Call, GWEI, signer};
 use crate::{
     tests::{BASE_FEE, TO, drain, rich, tx, txpool},
     *,

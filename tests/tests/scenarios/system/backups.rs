@@ -13,6 +13,7 @@ use std::{
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::{Role, StatusResponse};
+use axolotl_test_host::tmpfs::Tmpfs;
 use axolotl_tests::{
     Cluster, Load, Options, Timers, checks,
     cluster::{CALL, START},
@@ -30,7 +31,6 @@ use tokio::{
 };
 
 use self::shell::{COMMAND, Shell};
-use super::tmpfs::Tmpfs;
 
 /// Returns the names in a directory of backups beside its lock, sorted.
 fn listed(directory: &Path) -> anyhow::Result<Vec<String>> {

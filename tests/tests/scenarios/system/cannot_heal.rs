@@ -11,14 +11,13 @@ use std::{
 
 use anyhow::ensure;
 use axolotl_common::registry_api::StatusResponse;
+use axolotl_test_host::tmpfs::Tmpfs;
 use axolotl_tests::{
     Cluster, Load, Options, Timers, binaries, cluster::START, membership, monitoring::Monitoring,
     posts, wait,
 };
 use parking_lot::Mutex;
 use serde_json::Value;
-
-use super::tmpfs::Tmpfs;
 
 /// Enough for the running nodes, too little for another one.
 const LITTLE_BYTES: u64 = 28 << 20;

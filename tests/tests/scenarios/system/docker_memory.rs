@@ -2,9 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use crate::open_files::raise_open_files;
-use crate::silent_readers::{AHEAD, OUTPUT_BYTES, SilentReaders};
 use anyhow::ensure;
+use axolotl_test_host::{
+    open_files::raise_open_files,
+    silent_readers::{AHEAD, OUTPUT_BYTES, SilentReaders},
+};
 use axolotl_tests::{
     DockerCluster, checks,
     docker::docker,

@@ -8,12 +8,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crate::open_files::raise_open_files;
 use anyhow::{Context, ensure};
 use axolotl_client::{
     accounts::{DEV_SECRETS, SigningAccount},
     json_rpc::JsonRpcClient,
 };
+use axolotl_test_host::open_files::raise_open_files;
 use axolotl_tests::{
     Cluster, checks,
     cluster::START,

@@ -6,11 +6,11 @@ use std::{
     sync::Arc,
 };
 
-use crate::open_files::raise_open_files;
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{TxKind, hex};
 use anyhow::{Context, ensure};
 use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
+use axolotl_test_host::open_files::raise_open_files;
 use axolotl_tests::{Cluster, checks, cluster::START, load::FEES, processes, wait};
 use futures::{SinkExt, StreamExt};
 use parking_lot::Mutex;

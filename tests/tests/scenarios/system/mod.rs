@@ -68,8 +68,6 @@ mod scripts_homes;
 mod secrets_on_the_wire;
 mod store_in_etcd;
 mod sync;
-#[path = "../../../../axolotl/tests/program/tmpfs.rs"]
-mod tmpfs;
 mod traces;
 mod under_attack;
 mod under_heavy_load;

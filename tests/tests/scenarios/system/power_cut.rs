@@ -7,11 +7,10 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use axolotl_test_host::tmpfs::run;
 use axolotl_tests::{Cluster, Options, binaries, cluster::START, docker};
 use serde_json::{Value, json};
 use tokio::process::Command;
-
-use super::tmpfs::run;
 
 /// Enough for a genesis above the 128 KiB from which sled keeps a page in a file of its own.
 const ACCOUNTS: u128 = 2_000;

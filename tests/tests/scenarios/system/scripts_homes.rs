@@ -4,14 +4,13 @@
 use std::{fs, io::Write, os::unix::fs::symlink, path::PathBuf, process::Stdio, time::Duration};
 
 use anyhow::{Context, ensure};
+use axolotl_test_host::tmpfs::Tmpfs;
 use axolotl_tests::{Cluster, Options, binaries, checks, cluster::START, ports, processes, wait};
 use rustix::fs::{FlockOperation, flock};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::{Child, Command},
 };
-
-use super::tmpfs::Tmpfs;
 
 const START_SCRIPT: &str = "start-auto-scaling.sh";
 const STOP_SCRIPT: &str = "stop-auto-scaling.sh";

@@ -8,12 +8,10 @@ use std::{
 
 use anyhow::ensure;
 use axolotl_common::limits::TRANSACTION_GAS_CAP;
+use axolotl_test_ledger::hostile::{self, Row};
 use axolotl_tests::{
     Cluster, checks,
-    hostile::{
-        Chain, Honest, Hostile, Outcome, Rules,
-        rows::{self, Row},
-    },
+    hostile::{Chain, Honest, Hostile, Outcome, Rules},
     soak,
     strangers::{Strangers, large_filter},
     wait,
@@ -101,12 +99,12 @@ async fn a_fixed_fee_chain_tolerates_every_hostile_transaction() -> anyhow::Resu
 }
 
 async fn every_hostile_transaction(fixed_fee: bool) -> anyhow::Result<()> {
-    let rows = rows::rows(TRANSACTION_GAS_CAP);
+    let rows = hostile::rows(TRANSACTION_GAS_CAP);
     let mut chain = Chain::start(Rules {
         gas_limit: None,
         osaka: true,
         fixed_fee,
-        alloc: rows::alloc(&rows, slots()),
+        alloc: hostile::alloc(&rows, slots()),
     })
     .await?;
     for row in alone(&rows) {
@@ -137,9 +135,9 @@ async fn a_fixed_fee_chain_tolerates_the_largest_contracts() -> anyhow::Result<(
 
 async fn the_largest_contracts(fixed_fee: bool) -> anyhow::Result<()> {
     let contracts = if soak() { 1_200 } else { 64 };
-    let rows = rows::long_code_rows(TRANSACTION_GAS_CAP, contracts);
-    let mut alloc = rows::alloc(&rows, 1);
-    alloc.extend(rows::long_contracts(contracts));
+    let rows = hostile::long_code_rows(TRANSACTION_GAS_CAP, contracts);
+    let mut alloc = hostile::alloc(&rows, 1);
+    alloc.extend(hostile::long_contracts(contracts));
     let mut chain = Chain::start(Rules {
         gas_limit: None,
         osaka: true,
@@ -159,13 +157,13 @@ async fn the_largest_contracts(fixed_fee: bool) -> anyhow::Result<()> {
 async fn a_chain_of_an_earlier_release_tolerates_transactions_that_fill_a_block()
 -> anyhow::Result<()> {
     let worst = ["modexp 32 bytes", "KECCAK256 of 4 KiB", "BLS12-381 pairing"];
-    let mut rows = rows::rows(OLDER_GAS);
+    let mut rows = hostile::rows(OLDER_GAS);
     rows.retain(|row| worst.contains(&row.name));
     let mut chain = Chain::start(Rules {
         gas_limit: Some(OLDER_GAS),
         osaka: false,
         fixed_fee: false,
-        alloc: rows::alloc(&rows, 1),
+        alloc: hostile::alloc(&rows, 1),
     })
     .await?;
     for row in &rows {

@@ -9,18 +9,10 @@ use alloy_primitives::{Address, hex};
 use anyhow::{Context, ensure};
 use axolotl_client::json_rpc::{JsonRpcClient, RpcError, quantity};
 use axolotl_common::limits::TRANSACTION_GAS_CAP;
+use axolotl_test_ledger::hostile::{self, Row, modexp_input};
 use axolotl_tests::{
-    Cluster, Timers,
-    application::Application,
-    checks,
-    cluster::START,
-    hangs,
-    hostile::{
-        Honest,
-        rows::{self, Row, modexp_input},
-    },
-    load::FEES,
-    soak, wait,
+    Cluster, Timers, application::Application, checks, cluster::START, hangs, hostile::Honest,
+    load::FEES, soak, wait,
 };
 use serde_json::{Value, json};
 
@@ -39,7 +31,7 @@ impl Network {
     async fn start(rows: &[Row], edit: impl FnOnce(&mut Value)) -> anyhow::Result<Self> {
         let mut cluster = Cluster::start_with_template(4, Timers::Production, |template| {
             template["axolotl"]["maxCodeBytes"] = 65_536.into();
-            for (address, account) in rows::alloc(rows, 1) {
+            for (address, account) in hostile::alloc(rows, 1) {
                 template["alloc"][address] = account;
             }
             edit(template);
@@ -111,9 +103,9 @@ async fn costly_precompile_calls_are_mined_with_their_estimate() -> anyhow::Resu
 #[tokio::test(flavor = "multi_thread")]
 async fn worst_case_transactions_at_the_gas_cap_are_mined_while_two_busy_loops_compete_for_cpu()
 -> anyhow::Result<()> {
-    let mut rows = rows::rows(TRANSACTION_GAS_CAP);
+    let mut rows = hostile::rows(TRANSACTION_GAS_CAP);
     rows.retain(|row| row.authorizations.is_empty());
-    rows.extend(rows::single_calls());
+    rows.extend(hostile::single_calls());
     let network = Network::start(&rows, |_| {}).await?;
     let sender = Application::funded(&network.gateway).await?;
     let busy = [hangs::busy_loop()?, hangs::busy_loop()?];
@@ -135,7 +127,7 @@ async fn worst_case_transactions_at_the_gas_cap_are_mined_while_two_busy_loops_c
 async fn a_transaction_over_the_execution_time_limit_is_dropped_and_refused_when_sent_again()
 -> anyhow::Result<()> {
     const GAS: u64 = 300_000_000;
-    let mut rows = rows::rows(GAS);
+    let mut rows = hostile::rows(GAS);
     rows.retain(|row| row.name == "KZG point evaluation");
     let network = Network::start(&rows, |template| {
         template["config"]["osakaTime"] = u32::MAX.into();
@@ -202,7 +194,7 @@ async fn a_transaction_over_the_execution_time_limit_is_dropped_and_refused_when
 /// The benchmark of docs/benchmarks.md: it asserts no latency.
 #[tokio::test(flavor = "multi_thread")]
 async fn transfers_go_on_under_a_stream_of_the_slowest_transactions() -> anyhow::Result<()> {
-    let mut rows = rows::rows(TRANSACTION_GAS_CAP);
+    let mut rows = hostile::rows(TRANSACTION_GAS_CAP);
     rows.retain(|row| {
         [
             "KZG point evaluation",

@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use crate::open_files::raise_open_files;
-use crate::silent_readers::SilentReaders;
 use anyhow::ensure;
+use axolotl_test_host::{open_files::raise_open_files, silent_readers::SilentReaders};
 use axolotl_tests::{
     DockerCluster, checks,
     hostile::Honest,

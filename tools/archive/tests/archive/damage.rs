@@ -10,13 +10,11 @@ use std::{
 use axolotl_archive::{Archive, ArchiveCatalog, ArchiveError, Segment};
 use axolotl_chain::{Timeline, TimelineAncestry};
 use axolotl_common::{Hash, Height};
+use axolotl_test_chain::recovery::grow_by;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 
-use crate::{
-    fixture::{Fixture, PASSWORD, VOTERS, store, write},
-    support::recovery::grow_by,
-};
+use crate::fixture::{Fixture, PASSWORD, VOTERS, store, write};
 
 /// With LZ4's 11 bytes of headers, so much noise fills one chunk of age …
 const NOISE_BYTES: usize = (64 << 10) - 11;

@@ -11,9 +11,8 @@ use axolotl_chain::{
 };
 use axolotl_common::Height;
 use axolotl_service::backup_url::BackupUrl;
+use axolotl_test_chain::recovery::{grow_by, open_four};
 use tempfile::TempDir;
-
-use crate::support::recovery::{grow_by, open_four};
 
 pub(crate) const PASSWORD: &str = "correct horse";
 /// A quorum of the genesis.

@@ -7,6 +7,4 @@ mod fixture;
 mod packs;
 mod scrubbing;
 mod simulation;
-#[path = "../../../../node/chain/src/tests/support/mod.rs"]
-mod support;
 mod writing;

@@ -10,12 +10,12 @@ use axolotl_chain::{
     BlockFeed, BlockFeedFrame, BlockResults, Chain, EpochTransitionFault, RawBlock, UnverifiedBlock,
 };
 use axolotl_common::{BlockRanges, Height};
+use axolotl_test_chain::recovery::grow_by;
 
 use crate::{
     damage::{Damage::Missing, with_each_damage},
     fixture::{Fixture, PASSWORD, VOTERS, line, store, write},
     scrubbing::with_scrub,
-    support::recovery::grow_by,
     writing::{grow_through_every_record, restart},
 };
 
@@ -29,7 +29,7 @@ fn history(chain: &Chain, from: Height) -> Vec<(RawBlock, Option<BlockResults>)>
         let bytes = feed.next_frame().unwrap();
         let stream = &mut &bytes[..];
         let blocks = BlockFeedFrame::read(stream).unwrap().unwrap().blocks;
-        let mut results = BlockResults::read(stream).unwrap().unwrap().into_iter();
+        let mut results = BlockResults::read(stream).unwrap().into_iter();
         all.extend(
             blocks
                 .into_iter()
@@ -285,18 +285,6 @@ async fn mismatched_receipts_are_not_packed() {
         );
     }
     assert_eq!(writer.finish().unwrap(), []);
-}
-
-#[test]
-fn a_block_stream_in_an_earlier_releases_format_decodes_as_having_no_execution_results() {
-    for is_at_head in [false, true] {
-        let frame = BlockFeedFrame {
-            is_sender_at_head: is_at_head,
-            blocks: Vec::new(),
-        }
-        .encode();
-        assert_eq!(BlockResults::read(&mut &frame[..]).unwrap(), None);
-    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

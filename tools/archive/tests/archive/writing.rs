@@ -9,14 +9,12 @@ use axolotl_common::{
     recovery::restart_record,
 };
 use axolotl_ledger::{ExecutedBlock, block::encode_record};
-
-use crate::{
-    fixture::{Fixture, VOTERS, feed, line, stream, write},
-    support::{
-        authority, block_txs, member,
-        recovery::{built, decided, draft, grow_by, lock_on, sign},
-    },
+use axolotl_test_chain::{
+    authority, block_txs, member,
+    recovery::{built, decided, draft, grow_by, lock_on, sign},
 };
+
+use crate::fixture::{Fixture, VOTERS, feed, line, stream, write};
 
 fn decide(chain: &Chain, block: ExecutedBlock) {
     let certificate = decided(chain, &block, VOTERS);

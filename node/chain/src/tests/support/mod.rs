@@ -1,6 +1,7 @@
 //! A small chain for tests: funded accounts, a contract that stores what it is given, and signed
-//! transactions. Packages above this one include it by its path.
-#![allow(dead_code, reason = "each package uses its part")]
+//! transactions. Packages above `axolotl-chain` use it as the package `axolotl-test-chain`.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 use std::{collections::VecDeque, path::Path, sync::Arc};
 
@@ -19,28 +20,28 @@ use axolotl_ledger::{
     Transaction, Tx, TxSource, state::account_key,
 };
 
-pub(crate) mod recovery;
+pub mod recovery;
 
-pub(crate) const CHAIN_ID: u64 = 7777;
-pub(crate) const GWEI: u128 = 1_000_000_000;
+pub const CHAIN_ID: u64 = 7777;
+pub const GWEI: u128 = 1_000_000_000;
 /// Its code stores word 1 of the call data in the slot that word 0 names, and logs 32 zero bytes.
-pub(crate) const STORE: Address = Address::repeat_byte(0x57);
+pub const STORE: Address = Address::repeat_byte(0x57);
 const STORE_CODE: &str = "0x60203560003555602060 00a000";
 
-pub(crate) fn signer(i: u8) -> PrivateKeySigner {
+pub fn signer(i: u8) -> PrivateKeySigner {
     PrivateKeySigner::from_bytes(&[i + 1; 32].into()).unwrap()
 }
 
-pub(crate) fn authority() -> KeyPair {
+pub fn authority() -> KeyPair {
     KeyPair::from_seed(&[99; 32])
 }
 
-pub(crate) fn validator() -> PublicKey {
+pub fn validator() -> PublicKey {
     KeyPair::from_seed(&[1; 32]).public()
 }
 
 /// A member whose key and volume follow from its number.
-pub(crate) fn member(seed: u8) -> Member {
+pub fn member(seed: u8) -> Member {
     Member {
         node_id: NodeId::numbered(seed.into()),
         public_key: KeyPair::from_seed(&[seed; 32]).public(),
@@ -49,12 +50,12 @@ pub(crate) fn member(seed: u8) -> Member {
 }
 
 /// A chain with sixteen funded accounts and one validator.
-pub(crate) fn spec(timestamp: u64) -> (Arc<ChainSpec>, StateDiff) {
+pub fn spec(timestamp: u64) -> (Arc<ChainSpec>, StateDiff) {
     spec_of(timestamp, &[1])
 }
 
 /// A chain with sixteen funded accounts and these validators.
-pub(crate) fn spec_of(timestamp: u64, validators: &[u8]) -> (Arc<ChainSpec>, StateDiff) {
+pub fn spec_of(timestamp: u64, validators: &[u8]) -> (Arc<ChainSpec>, StateDiff) {
     let members: Vec<Member> = validators.iter().map(|seed| member(*seed)).collect();
     let axolotl: AxolotlGenesis = serde_json::from_value(serde_json::json!({
         "validators": members,
@@ -86,19 +87,19 @@ pub(crate) fn spec_of(timestamp: u64, validators: &[u8]) -> (Arc<ChainSpec>, Sta
 
 /// The contents of a test transaction.
 #[derive(Clone, Debug)]
-pub(crate) struct Call {
-    pub(crate) from: u8,
-    pub(crate) nonce: u64,
-    pub(crate) to: Address,
-    pub(crate) value: u128,
-    pub(crate) input: Vec<u8>,
-    pub(crate) fee_cap: u128,
-    pub(crate) tip: u128,
-    pub(crate) gas: u64,
+pub struct Call {
+    pub from: u8,
+    pub nonce: u64,
+    pub to: Address,
+    pub value: u128,
+    pub input: Vec<u8>,
+    pub fee_cap: u128,
+    pub tip: u128,
+    pub gas: u64,
 }
 
 impl Call {
-    pub(crate) fn transfer(from: u8, nonce: u64, to: Address, value: u128) -> Self {
+    pub fn transfer(from: u8, nonce: u64, to: Address, value: u128) -> Self {
         Self {
             from,
             nonce,
@@ -111,7 +112,7 @@ impl Call {
         }
     }
 
-    pub(crate) fn store(from: u8, nonce: u64, slot: u64, value: u64) -> Self {
+    pub fn store(from: u8, nonce: u64, slot: u64, value: u64) -> Self {
         let mut input = U256::from(slot).to_be_bytes::<32>().to_vec();
         input.extend(U256::from(value).to_be_bytes::<32>());
         Self {
@@ -121,7 +122,7 @@ impl Call {
         }
     }
 
-    pub(crate) fn sign(self) -> Tx {
+    pub fn sign(self) -> Tx {
         let tx = TxEip1559 {
             chain_id: CHAIN_ID,
             nonce: self.nonce,
@@ -142,7 +143,7 @@ impl Call {
 }
 
 /// Hands out a list.
-pub(crate) struct List(pub(crate) VecDeque<Tx>);
+pub struct List(pub VecDeque<Tx>);
 
 impl TxSource for List {
     fn next(&mut self) -> Option<Tx> {
@@ -158,7 +159,7 @@ impl TxSource for List {
     }
 }
 
-pub(crate) fn certificate(block: &Block) -> CommitCertificate {
+pub fn certificate(block: &Block) -> CommitCertificate {
     CommitCertificate {
         epoch: Epoch(0),
         height: Height(block.header.number),
@@ -168,13 +169,13 @@ pub(crate) fn certificate(block: &Block) -> CommitCertificate {
     }
 }
 
-pub(crate) fn open(dir: &Path, options: StorageOptions) -> Chain {
+pub fn open(dir: &Path, options: StorageOptions) -> Chain {
     let (spec, diff) = spec(1_000);
     Chain::open(dir, spec, diff, options, &mut |_: ReplayProgress| {}).unwrap()
 }
 
 /// Builds a block of these transactions and requests on the tip, and appends it.
-pub(crate) fn append(chain: &Chain, txs: Vec<Tx>, requests: Vec<Bytes>) {
+pub fn append(chain: &Chain, txs: Vec<Tx>, requests: Vec<Bytes>) {
     let attributes = BlockAttributes {
         timestamp_secs: 1_000 + chain.tip().header.number,
         builder_key: validator(),
@@ -190,7 +191,7 @@ pub(crate) fn append(chain: &Chain, txs: Vec<Tx>, requests: Vec<Bytes>) {
 }
 
 /// The transactions of block `height` in the chain that [`grow`] makes.
-pub(crate) fn block_txs(height: u64) -> Vec<Tx> {
+pub fn block_txs(height: u64) -> Vec<Tx> {
     let n = height - 1;
     vec![
         Call::transfer(
@@ -212,7 +213,7 @@ pub(crate) fn block_txs(height: u64) -> Vec<Tx> {
 }
 
 /// Appends and publishes blocks up to a height.
-pub(crate) fn grow(chain: &Chain, to: u64) {
+pub fn grow(chain: &Chain, to: u64) {
     for height in chain.tip().header.number + 1..=to {
         append(chain, block_txs(height), Vec::new());
         chain.publish().unwrap();
@@ -220,7 +221,7 @@ pub(crate) fn grow(chain: &Chain, to: u64) {
 }
 
 /// A whole state, to be compared.
-pub(crate) fn dump(state: &dyn FlatState) -> Vec<String> {
+pub fn dump(state: &dyn FlatState) -> Vec<String> {
     use alloy_primitives::B256;
     use axolotl_ledger::state::{FIRST_KEY, LAST_KEY};
     let mut keys = Vec::new();
@@ -252,13 +253,13 @@ pub(crate) fn dump(state: &dyn FlatState) -> Vec<String> {
 }
 
 /// Nonce of a test account.
-pub(crate) fn nonce_of(state: &dyn FlatState, i: u8) -> u64 {
+pub fn nonce_of(state: &dyn FlatState, i: u8) -> u64 {
     let account = state.account(&account_key(&signer(i).address())).unwrap();
     account.unwrap_or_default().nonce
 }
 
 /// The joined pages of the proof for the transaction at a height and an index.
-pub(crate) fn receipt_proof(
+pub fn receipt_proof(
     chain: &Chain,
     (height, index): (u64, usize),
     trusted: Option<u64>,

@@ -19,11 +19,11 @@ use axolotl_ledger::{BlockAttributes, ExecutedBlock, NoTimeLimit, Tx};
 
 use super::*;
 
-pub(crate) fn key(seed: u8) -> KeyPair {
+pub fn key(seed: u8) -> KeyPair {
     KeyPair::from_seed(&[seed; 32])
 }
 
-pub(crate) fn ballot(attempt: u64) -> Ballot {
+pub fn ballot(attempt: u64) -> Ballot {
     let start = RegistryStart {
         start_number: 1,
         id: StartId([1; 16]),
@@ -35,7 +35,7 @@ pub(crate) fn ballot(attempt: u64) -> Ballot {
 }
 
 /// Opens a chain of validators 1 to 4.
-pub(crate) fn open_four(dir: &Path, options: StorageOptions) -> Chain {
+pub fn open_four(dir: &Path, options: StorageOptions) -> Chain {
     let (spec, diff) = spec_of(1_000, &[1, 2, 3, 4]);
     Chain::open(dir, spec, diff, options, &mut |_: ReplayProgress| {}).unwrap()
 }
@@ -55,7 +55,7 @@ fn signed_votes(
 }
 
 /// The certificate of a block on the tip.
-pub(crate) fn decided(chain: &Chain, block: &ExecutedBlock, voters: &[u8]) -> CommitCertificate {
+pub fn decided(chain: &Chain, block: &ExecutedBlock, voters: &[u8]) -> CommitCertificate {
     let (epoch, height) = (
         chain.tip().next_block_validators.epoch(),
         chain.tip().height().next(),
@@ -71,7 +71,7 @@ pub(crate) fn decided(chain: &Chain, block: &ExecutedBlock, voters: &[u8]) -> Co
 }
 
 /// Builds a block on the tip.
-pub(crate) fn built(chain: &Chain, txs: Vec<Tx>, requests: Vec<Bytes>) -> ExecutedBlock {
+pub fn built(chain: &Chain, txs: Vec<Tx>, requests: Vec<Bytes>) -> ExecutedBlock {
     let attributes = BlockAttributes {
         timestamp_secs: 1_000 + chain.tip().header.number,
         builder_key: validator(),
@@ -83,7 +83,7 @@ pub(crate) fn built(chain: &Chain, txs: Vec<Tx>, requests: Vec<Bytes>) -> Execut
 }
 
 /// Decides blocks up to a height by these votes.
-pub(crate) fn grow_by(chain: &Chain, to: u64, voters: &[u8]) {
+pub fn grow_by(chain: &Chain, to: u64, voters: &[u8]) {
     for height in chain.tip().header.number + 1..=to {
         let txs = block_txs(chain.origin().blocks_up_to(Height(height)));
         let block = built(chain, txs, Vec::new());
@@ -94,7 +94,7 @@ pub(crate) fn grow_by(chain: &Chain, to: u64, voters: &[u8]) {
 }
 
 /// A lock of validators 1 to 3 on a block above the head.
-pub(crate) fn lock_on(chain: &Chain, block: Hash, carries: Option<Epoch>) -> SealStatementLock {
+pub fn lock_on(chain: &Chain, block: Hash, carries: Option<Epoch>) -> SealStatementLock {
     let (epoch, height) = (
         chain.head().next_block_validators.epoch(),
         chain.head().height().next(),
@@ -112,11 +112,7 @@ pub(crate) fn lock_on(chain: &Chain, block: Hash, carries: Option<Epoch>) -> Sea
 }
 
 /// What a validator says that stands where this chain does and is sealed in every epoch.
-pub(crate) fn statement(
-    chain: &Chain,
-    seed: u8,
-    lock: Option<SealStatementLock>,
-) -> SignedSealStatement {
+pub fn statement(chain: &Chain, seed: u8, lock: Option<SealStatementLock>) -> SignedSealStatement {
     let head = chain.head();
     let statement = SealStatement {
         author: key(seed).public(),
@@ -136,7 +132,7 @@ pub(crate) fn statement(
 
 /// The draft of an epoch by two survivors of the epoch in force, which adopts the block of the lock.
 /// `succeeds` is the epoch in force, or that of the planned record in the block.
-pub(crate) fn draft(
+pub fn draft(
     chain: &Chain,
     number: u64,
     succeeds: Hash,
@@ -170,17 +166,13 @@ pub(crate) fn draft(
 }
 
 /// The draft of epoch `number` in which 1 and 2 survive epoch 0, with 5 and 6 in the place of 3 and 4.
-pub(crate) fn two_survive(
-    chain: &Chain,
-    number: u64,
-    lock: Option<SealStatementLock>,
-) -> EpochRecord {
+pub fn two_survive(chain: &Chain, number: u64, lock: Option<SealStatementLock>) -> EpochRecord {
     let succeeds = chain.head().next_block_validators.record_hash();
     draft(chain, number, succeeds, &[1, 2], &[1, 2, 5, 6], lock)
 }
 
 /// Signs a draft, acknowledged by these.
-pub(crate) fn sign(chain: &Chain, draft: EpochRecord, by: &[u8]) -> SignedRecord {
+pub fn sign(chain: &Chain, draft: EpochRecord, by: &[u8]) -> SignedRecord {
     let chain = &chain.spec().chain;
     let hash = draft.hash(chain);
     let mut signed = draft.sign(chain, &authority());
@@ -192,7 +184,7 @@ pub(crate) fn sign(chain: &Chain, draft: EpochRecord, by: &[u8]) -> SignedRecord
 }
 
 /// Returns a planned record for the next block.
-pub(crate) fn planned_record(chain: &Chain, number: u64, members: [u8; 4]) -> EpochRecord {
+pub fn planned_record(chain: &Chain, number: u64, members: [u8; 4]) -> EpochRecord {
     let head = chain.head();
     EpochRecord {
         number: Epoch(number),

@@ -1,10 +1,10 @@
 use alloy_primitives::{Address, U256};
 use axolotl_common::{EpochRecord, QuorumRule};
 use axolotl_consensus::Message;
+use axolotl_test_chain::{Call, member, spec};
 use axolotl_txpool::{SenderState, TxOrigin, TxPoolLimits};
 
 use super::*;
-use crate::test_chain::{Call, member, spec};
 
 const BLOCK: HeavyBlockAnnouncement = HeavyBlockAnnouncement {
     height: Height(7),

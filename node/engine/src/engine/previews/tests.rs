@@ -1,9 +1,9 @@
 use alloy_consensus::Header;
 use alloy_primitives::Address;
 use axolotl_consensus::Message;
+use axolotl_test_chain::Call;
 
 use super::*;
-use crate::test_chain::Call;
 
 /// Builds a block of `count` transactions that each take `cost`, and returns it with the messages
 /// of its preview.

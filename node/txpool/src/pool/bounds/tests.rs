@@ -1,10 +1,10 @@
 use axolotl_common::limits::DEFAULT_GAS_LIMIT;
+use axolotl_test_chain::GWEI;
 
 use super::*;
 use crate::{
     AddTransactionOutcome, TxPoolError, TxPoolLimits,
     heavy_senders::HEAVY_PLACES,
-    test_chain::GWEI,
     tests::{BASE_FEE, limits, rich, tx},
 };
 

@@ -8,6 +8,7 @@ use std::{
 
 use axolotl_common::PublicKey;
 use axolotl_storage::DataDir;
+use axolotl_test_host::tmpfs::Tmpfs;
 use axolotl_tests::{
     Dice,
     filled::{COPIED, COPY_BEGINS, COPY_FAILS},
@@ -15,7 +16,6 @@ use axolotl_tests::{
 };
 
 use super::*;
-use crate::system::tmpfs::Tmpfs;
 
 /// What is left on a full disk, bytes: enough to start, and less than the copied state takes.
 const ROOM: u64 = 512 << 10;

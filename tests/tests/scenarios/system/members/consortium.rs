@@ -7,10 +7,9 @@ use axolotl_common::{
     NodeId,
     registry_api::{NodeStatus, Role, StatusResponse},
 };
+use axolotl_test_host::tmpfs::Tmpfs;
 use axolotl_tests::{machines::Machines, processes::Signal, wait};
 use serde_json::{Value, json};
-
-use crate::system::tmpfs::Tmpfs;
 
 /// Timeout of each wait.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(90);

@@ -2,9 +2,9 @@
 
 use anyhow::ensure;
 use axolotl_common::registry_api::{Role, StatusResponse};
+use axolotl_test_host::tmpfs;
 
 use super::consortium::{Consortium, FIRST, NODE_SETTINGS, OTHERS, SECOND, node, spare_count};
-use crate::system::tmpfs;
 
 /// Checks that the first validator, which has lost its seat, becomes a spare and can take over.
 async fn finish_with_take_over(consortium: Consortium) -> anyhow::Result<()> {

@@ -15,11 +15,8 @@ use axolotl_client::{
     json_rpc::{JsonRpcClient, RpcError},
 };
 use axolotl_common::limits::TRANSACTION_GAS_CAP;
-use axolotl_tests::{
-    Cluster, Timers,
-    hostile::rows::{self, Row},
-    wait,
-};
+use axolotl_test_ledger::hostile::{self, Row};
+use axolotl_tests::{Cluster, Timers, wait};
 use serde_json::{Value, json};
 
 use super::DEADLINE;
@@ -46,7 +43,7 @@ pub(crate) fn spin() -> TxEip1559 {
 
 /// Returns a call that takes longer to execute than an ordinary block may.
 fn heavy_row() -> anyhow::Result<Row> {
-    let mut rows = rows::rows(TRANSACTION_GAS_CAP).into_iter();
+    let mut rows = hostile::rows(TRANSACTION_GAS_CAP).into_iter();
     rows.find(|row| row.name == "P-256 verification")
         .context("no such row")
 }
@@ -115,7 +112,7 @@ async fn newcomer(url: &str, refused: &AtomicUsize) -> anyhow::Result<SigningAcc
 
 /// Starts a gas-free chain with the contracts that floods call.
 pub(crate) async fn start_free_chain() -> anyhow::Result<Cluster> {
-    let heavy = rows::alloc(&[heavy_row()?], 1);
+    let heavy = hostile::alloc(&[heavy_row()?], 1);
     Cluster::start_with_template(1, Timers::Production, |template| {
         let timing = json!({ "minBlockIntervalMs": 250 });
         template["axolotl"] = json!({ "baseFeeFloor": 0, "timing": timing, "development": true });

@@ -4,6 +4,7 @@ use std::{fs, path::PathBuf, process::Stdio};
 
 use anyhow::{Context, ensure};
 use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
+use axolotl_test_host::tmpfs::Tmpfs;
 use axolotl_tests::{
     Dice,
     cluster::START,
@@ -24,7 +25,6 @@ use super::{
     bad_archives::{files_in, heights_of},
     lose_site,
 };
-use crate::system::tmpfs::Tmpfs;
 
 const BLOCKS: u64 = 20;
 const VERIFY: &str = "backup verify archive --password-file pass";

@@ -3,6 +3,7 @@
 use std::{fs, os::unix::fs::FileExt, path::Path};
 
 use anyhow::{Context, ensure};
+use axolotl_test_host::tmpfs::Tmpfs;
 use axolotl_tests::wait;
 
 use super::{
@@ -10,7 +11,6 @@ use super::{
     bad_archives::{files_in, heights_of},
     check_history, history, lose_site,
 };
-use crate::system::tmpfs::Tmpfs;
 
 /// Flips a bit in place, which takes no space.
 fn rot(file: &Path) -> anyhow::Result<Vec<u8>> {

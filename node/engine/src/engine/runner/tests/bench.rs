@@ -130,7 +130,7 @@ impl Bench {
     /// A node that follows the test chain with this one validator. The timeouts are so long that no
     /// execution ends early on a busy machine.
     pub(super) async fn following(validator: u8) -> Self {
-        let (spec, _) = crate::test_chain::spec_of(1, &[validator]);
+        let (spec, _) = axolotl_test_chain::spec_of(1, &[validator]);
         let mut genesis = spec.genesis.value().clone();
         genesis["axolotl"]["timing"]["proposeMs"] = 60_000.into();
         genesis["axolotl"]["timing"]["maxTimeoutMs"] = 60_000.into();

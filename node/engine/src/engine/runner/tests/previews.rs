@@ -6,16 +6,14 @@ use alloy_primitives::{Address, B256};
 use axolotl_common::{Hash, PublicKey, Round};
 use axolotl_consensus::{ExecutionVerdict, MAX_PREVIEW_PARTS};
 use axolotl_ledger::{Block, BlockAttributes, ExecutedBlock, NoTimeLimit, Tx};
+use axolotl_test_chain::{Call, List};
 use bytes::Bytes;
 use proptest::{prelude::*, sample::Index};
 
 use super::bench::{Bench, key};
-use crate::{
-    engine::{
-        previews::encode_part,
-        worker::{BlockCheckTimeLimit, WorkerJob, WorkerOutput, unix_now_s},
-    },
-    test_chain::{Call, List},
+use crate::engine::{
+    previews::encode_part,
+    worker::{BlockCheckTimeLimit, WorkerJob, WorkerOutput, unix_now_s},
 };
 
 const TRANSACTIONS: usize = 8;

@@ -3,14 +3,12 @@
 use std::time::Duration;
 
 use alloy_primitives::{Address, U256};
+use axolotl_test_chain::{Call, GWEI};
 use axolotl_txpool::{PoolWork, SenderState, TxOrigin};
 use tokio::time::timeout;
 
 use super::bench::Bench;
-use crate::{
-    engine::base_fee_above,
-    test_chain::{Call, GWEI},
-};
+use crate::engine::base_fee_above;
 
 #[tokio::test]
 async fn a_transaction_priced_below_the_base_fee_still_makes_the_node_want_a_block() {

@@ -1,9 +1,9 @@
 use alloy_primitives::{Address, U256};
 use axolotl_chain::StorageOptions;
+use axolotl_test_chain::{Call, spec, validator};
 use axolotl_txpool::{SenderState, TxOrigin, TxPoolLimits};
 
 use super::*;
-use crate::test_chain::{Call, spec, validator};
 
 #[test]
 fn a_transaction_is_dropped_for_using_too_much_cpu_time_but_kept_if_only_the_machine_is_slow() {

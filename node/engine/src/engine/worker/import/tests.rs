@@ -14,12 +14,12 @@ use axolotl_common::{
     recovery::{SealStatementLock, restart_record},
 };
 use axolotl_ledger::ChainSpec;
+use axolotl_test_chain::{recovery::*, *};
 use axolotl_txpool::{TxOrigin, TxPool, TxPoolLimits};
 use tokio::sync::{mpsc, oneshot};
 
 use super::super::{BlockWorker, WorkerOutput};
 use super::*;
-use crate::test_chain::{recovery::*, *};
 
 /// A chain on which epoch 0 decided 3 blocks and was lost; epoch 5 began above block 3, was lost without
 /// any block, and succeeded by 7, which decided up to block 6 and was lost while a block was locked; 9

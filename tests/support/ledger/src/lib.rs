@@ -1,10 +1,9 @@
 //! A chain in memory, signers, and a few contracts.
-#![allow(
-    dead_code,
-    unreachable_pub,
-    clippy::unwrap_used,
-    reason = "each test program uses its part"
-)]
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+pub mod histories;
+pub mod hostile;
 
 use std::{collections::VecDeque, sync::Arc};
 

@@ -2,19 +2,15 @@
 //!
 //! The simulator's own tests show that the same schedules break nothing while every rule holds. `AXOLOTL_SIM_SEED`
 //! replays one seed and prints its trace.
+//!
+//! This is the test of the package in `../mutants`, whose dependencies have the switches.
 
 #![allow(
     clippy::unwrap_used,
     reason = "a harness outside of the test functions: what fails here is a failed test"
 )]
-#![allow(
-    dead_code,
-    reason = "the simulator is that of axolotl-consensus, and not all of it is needed here"
-)]
+#![allow(dead_code, reason = "not all of the simulator is needed here")]
 
-extern crate axolotl_consensus_mutants as axolotl_consensus;
-
-#[path = "../../tests/sim/mod.rs"]
 mod sim;
 
 use axolotl_common::mutants::Mutant as OfAll;

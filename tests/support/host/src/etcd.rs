@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, ensure};
 use tempfile::TempDir;
 
-use super::ports::free_port;
+use crate::ports::free_port;
 
 const MEMBERS: usize = 3;
 const START: Duration = Duration::from_secs(120);

@@ -1,6 +1,4 @@
 //! A file system in memory, to run out of room on purpose.
-//!
-//! Shared by the tests of the node and of clusters.
 
 use std::{
     fs,
@@ -9,14 +7,14 @@ use std::{
 };
 
 /// A file system of a size of its own, unmounted when this is dropped.
-pub(crate) struct Tmpfs(pub(crate) PathBuf);
+pub struct Tmpfs(pub PathBuf);
 
 impl Tmpfs {
     /// Mounts one of this size, such as `12m`.
     ///
     /// # Errors
     /// When this process may not mount.
-    pub(crate) fn mount(at: PathBuf, size: &str) -> anyhow::Result<Self> {
+    pub fn mount(at: PathBuf, size: &str) -> anyhow::Result<Self> {
         fs::create_dir_all(&at)?;
         let options = format!("size={size},mode=0755");
         run("mount", &["-t", "tmpfs", "-o", &options, "tmpfs"], &at)?;
@@ -36,7 +34,7 @@ impl Drop for Tmpfs {
 ///
 /// # Errors
 /// When the program fails.
-pub(crate) fn run(program: &str, arguments: &[&str], at: &Path) -> anyhow::Result<()> {
+pub fn run(program: &str, arguments: &[&str], at: &Path) -> anyhow::Result<()> {
     let output = Command::new(program).args(arguments).arg(at).output()?;
     anyhow::ensure!(
         output.status.success(),

@@ -1,6 +1,4 @@
 //! Connections that ask for large answers and read none of them.
-//!
-//! Shared by the test of a node's process and by the one of its container.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -10,14 +8,14 @@ use tokio::{io::AsyncWriteExt, net::TcpStream, time::timeout};
 /// Connections at a time.
 const CONNECTIONS: usize = 100;
 /// Requests that each connection sends ahead.
-pub(crate) const AHEAD: usize = 8;
+pub const AHEAD: usize = 8;
 /// What a call returns, bytes: 4 MiB of JSON.
-pub(crate) const OUTPUT_BYTES: u32 = 2 << 20;
+pub const OUTPUT_BYTES: u32 = 2 << 20;
 /// A node that takes no request for this long has failed.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A call of code that returns so many zeros: PUSH4 bytes, PUSH0, RETURN.
-pub(crate) fn returning(bytes: u32) -> Value {
+pub fn returning(bytes: u32) -> Value {
     let to = "0x00000000000000000000000000000000000000c0";
     let code = format!("0x63{bytes:08x}5ff3");
     let params = json!([{ "to": to }, "latest", { to: { "code": code } }]);
@@ -25,7 +23,7 @@ pub(crate) fn returning(bytes: u32) -> Value {
 }
 
 /// A hundred connections to one node.
-pub(crate) struct SilentReaders {
+pub struct SilentReaders {
     address: SocketAddr,
     streams: Vec<TcpStream>,
 }
@@ -35,7 +33,7 @@ impl SilentReaders {
     ///
     /// # Errors
     /// When the node takes no connection or no request.
-    pub(crate) async fn connect(address: SocketAddr) -> anyhow::Result<Self> {
+    pub async fn connect(address: SocketAddr) -> anyhow::Result<Self> {
         let mut streams = Vec::new();
         for index in 0..CONNECTIONS {
             streams.push(ask(address, index).await?);
@@ -47,7 +45,7 @@ impl SilentReaders {
     ///
     /// # Errors
     /// As [`Self::connect`].
-    pub(crate) async fn renew(&mut self) -> anyhow::Result<usize> {
+    pub async fn renew(&mut self) -> anyhow::Result<usize> {
         let mut ended = 0;
         for (index, stream) in self.streams.iter_mut().enumerate() {
             if is_ended(stream).await {

@@ -42,7 +42,7 @@ macro_rules! included {
         StaticWebFile::new(
             $name,
             $media_type,
-            include_str!(concat!("../../src/dashboard/", $name)),
+            include_str!(concat!("../static/", $name)),
         )
     };
 }

@@ -1,5 +1,7 @@
 //! Wire and disk formats: golden bytes, round trips, and refused inputs.
 
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
 use axolotl_common::{
     CommitCertificate, Epoch, Hash, Height, PublicKey, Round, Signature, VoteKind,
     ids::{MAX_HEIGHT, MAX_ROUND},

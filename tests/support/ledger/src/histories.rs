@@ -1,6 +1,5 @@
 //! Random histories of a state: accounts and slots that come, change, go and come back, under keys that agree in their
-//! first nibbles. Packages above this one include it by its path.
-#![allow(dead_code, reason = "each test uses its part")]
+//! first nibbles.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +12,7 @@ use proptest::prelude::*;
 
 /// A change of one account in a generated history.
 #[derive(Clone, Debug)]
-pub(crate) enum Change {
+pub enum Change {
     Set {
         account: u8,
         nonce: u64,
@@ -33,7 +32,7 @@ pub(crate) enum Change {
     },
 }
 
-pub(crate) fn changes() -> impl Strategy<Value = Vec<Change>> {
+pub fn changes() -> impl Strategy<Value = Vec<Change>> {
     let one = prop_oneof![
         4 => (any::<u8>(), any::<u64>(), any::<u64>())
             .prop_map(|(account, nonce, balance)| Change::Set { account, nonce, balance }),
@@ -47,18 +46,18 @@ pub(crate) fn changes() -> impl Strategy<Value = Vec<Change>> {
 }
 
 /// Keys that agree in up to seven nibbles, so that all shapes of nodes come up.
-pub(crate) fn key(account: u8) -> B256 {
+pub fn key(account: u8) -> B256 {
     let mut key = keccak256([account / 3]);
     key[2] = account % 3;
     key[3 + usize::from(account % 2)] ^= account;
     key
 }
 
-pub(crate) fn slot(number: u16) -> B256 {
+pub fn slot(number: u16) -> B256 {
     keccak256(number.to_be_bytes())
 }
 
-pub(crate) fn diff_of(state: &MemoryState, changes: &[Change]) -> StateDiff {
+pub fn diff_of(state: &MemoryState, changes: &[Change]) -> StateDiff {
     let mut diff = StateDiff::default();
     for change in changes {
         match change {
@@ -110,12 +109,7 @@ pub(crate) fn diff_of(state: &MemoryState, changes: &[Change]) -> StateDiff {
     diff
 }
 
-pub(crate) fn store(
-    state: &MemoryState,
-    diff: &mut StateDiff,
-    key: B256,
-    slots: BTreeMap<B256, U256>,
-) {
+pub fn store(state: &MemoryState, diff: &mut StateDiff, key: B256, slots: BTreeMap<B256, U256>) {
     let before = StateOverlay::new(state, diff).account(&key).unwrap();
     diff.accounts.insert(
         key,
@@ -128,7 +122,7 @@ pub(crate) fn store(
 }
 
 /// All accounts and slots of a state.
-pub(crate) fn leaves_of(state: &dyn FlatState) -> StateDiff {
+pub fn leaves_of(state: &dyn FlatState) -> StateDiff {
     let mut all = StateDiff::default();
     state
         .accounts_from(FIRST_KEY, LAST_KEY, &mut |key, account| {
@@ -150,7 +144,7 @@ pub(crate) fn leaves_of(state: &dyn FlatState) -> StateDiff {
 }
 
 /// Histories that are tried; `AXOLOTL_CASES=10000` for a long run.
-pub(crate) fn cases() -> ProptestConfig {
+pub fn cases() -> ProptestConfig {
     let cases = std::env::var("AXOLOTL_CASES").ok();
     ProptestConfig::with_cases(cases.map_or(500, |cases| cases.parse().unwrap()))
 }

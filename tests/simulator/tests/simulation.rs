@@ -15,7 +15,6 @@ mod executors;
 mod failover;
 mod fleets;
 mod floors;
-mod formats;
 mod liars;
 mod lost_votes;
 mod members;

@@ -1,6 +1,4 @@
 //! The limit of open files of a test that opens thousands of connections.
-//!
-//! Shared by the tests of the node, of the registry and of containers.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -8,7 +6,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 ///
 /// # Errors
 /// When these are not more than `needed`.
-pub(crate) fn raise_open_files(needed: u64) -> anyhow::Result<()> {
+pub fn raise_open_files(needed: u64) -> anyhow::Result<()> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     let raised = Rlimit {
         current: maximum,

@@ -1,4 +1,4 @@
-//! Serves the files of dashboard and explorer, which lie in `registry/src/dashboard`.
+//! Serves the files of dashboard and explorer, which lie in this package's `static` directory.
 //!
 //! The files are the same for everybody and show nothing of a chain, so they need no token. A page
 //! then calls its servers like any other client, and must pass their checks of token and origin.
