@@ -1,10 +1,8 @@
-//! The shared reader of PEM files (RFC 7468). It tolerates files that were concatenated or pasted.
+//! Certificates and keys in PEM files (RFC 7468), which may have been joined with `cat`.
 //!
-//! The parser of rustls expects each boundary (the `BEGIN` or `END` marker) at the start of a line,
-//! and silently skips any other. But `cat` puts a boundary elsewhere if a file lacks its final
-//! newline or has a byte order mark, and YAML indents it. So each section is cut out first, and
-//! parsed alone. Text between sections is ignored, and so is a section that is commented out with
-//! `#`.
+//! The parser of rustls silently skips a `BEGIN` that does not start a line, which is where `cat`
+//! puts it after a file without a final newline, or before one with a byte order mark. So the text
+//! is split at each `BEGIN`, and every part must parse, unless it is commented out with `#`.
 //!
 //! A certificate that cannot be used is reported, and does not affect the others, because a bundle
 //! often has a certificate that nobody needs.
@@ -12,24 +10,25 @@
 use std::path::Path;
 
 use der::{AnyRef, Decode};
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject};
-use zeroize::Zeroizing;
+use rustls::pki_types::{
+    CertificateDer, PrivateKeyDer,
+    pem::{Error, PemObject},
+};
 
 use crate::user_file;
 
 const BEGIN: &str = "-----BEGIN ";
-const END: &str = "-----END ";
 const DASHES: &str = "-----";
-const CERTIFICATE: &str = "CERTIFICATE";
-/// What the dashes of a boundary decode to if a UTF-8 file was concatenated with a UTF-16 file, in
-/// either order.
-const DASHES_IN_OTHER_ENCODING: [&str; 2] = ["\u{2d2d}\u{2d2d}", "-\0-\0-\0"];
+/// How the `BEGIN` line of any kind of certificate ends.
+const CERTIFICATE_LABEL_END: &str = "CERTIFICATE-----";
 
 /// Why a certificate in a file cannot be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PemFlaw {
     /// The certificate lacks its `END` boundary, or is not valid Base64.
-    #[error("is cut short or damaged; copy it again, or remove it")]
+    #[error(
+        "is cut short or damaged; copy it again with its line breaks and no indentation, or remove it"
+    )]
     Undecodable,
     /// The certificate's length contradicts its DER header, as when a line was lost.
     #[error("is incomplete; copy it again, or remove it")]
@@ -41,9 +40,6 @@ pub enum PemFlaw {
     /// The certificate has a label such as `TRUSTED CERTIFICATE`.
     #[error("is not labelled BEGIN CERTIFICATE; convert it with `openssl x509`")]
     OtherLabel,
-    /// The certificate is in UTF-16 and the file in UTF-8, or the reverse.
-    #[error("has another encoding than the file; save each part as UTF-8, and join them again")]
-    OtherEncoding,
 }
 
 /// A certificate in a file that cannot be used.
@@ -52,7 +48,6 @@ pub enum PemFlaw {
 pub struct SkippedCertificate {
     /// The line on which the certificate starts, counted from 1.
     pub line: usize,
-    /// The cause.
     pub flaw: PemFlaw,
 }
 
@@ -65,27 +60,15 @@ pub(crate) struct CertificateBundle {
 
 impl CertificateBundle {
     pub(crate) fn parse(text: &str) -> Self {
-        let skipped_at = |offset: usize, flaw| SkippedCertificate {
-            line: text[..offset].split('\n').count(),
-            flaw,
-        };
-
         let mut bundle = Self::default();
-        for section in sections(text).filter(|section| section.label.ends_with(CERTIFICATE)) {
+        for section in sections(text).filter(PemSection::is_certificate) {
             match section.certificate() {
                 Ok(certificate) => bundle.certificates.push(certificate),
-                Err(flaw) => bundle
-                    .skipped_certificates
-                    .push(skipped_at(section.begin_byte_offset, flaw)),
+                Err(flaw) => bundle.skipped_certificates.push(SkippedCertificate {
+                    line: text[..section.byte_offset].split('\n').count(),
+                    flaw,
+                }),
             }
-        }
-
-        let other_encoding_offset = DASHES_IN_OTHER_ENCODING
-            .iter()
-            .find_map(|dashes| text.find(dashes));
-        if let Some(offset) = other_encoding_offset {
-            let skipped = skipped_at(offset, PemFlaw::OtherEncoding);
-            bundle.skipped_certificates.push(skipped);
         }
         bundle
     }
@@ -108,45 +91,35 @@ pub fn skipped_certificates(path: &Path) -> Vec<SkippedCertificate> {
 pub(crate) fn private_key(text: &str) -> Option<PrivateKeyDer<'static>> {
     sections(text)
         .filter(|section| !section.has_text_before_boundary)
-        .find_map(|section| section.parse())
+        .find_map(|section| PrivateKeyDer::from_pem_slice(section.text.as_bytes()).ok())
 }
 
-/// The text between two boundaries.
+/// The text from one `BEGIN` to the next.
 struct PemSection<'a> {
-    /// The position of the `BEGIN` boundary in the file, in bytes.
-    begin_byte_offset: usize,
-    /// Whether visible text, other than the end of another section, precedes the `BEGIN` boundary
-    /// on its line.
+    byte_offset: usize,
+    /// Whether visible text, other than the end of another section, precedes `BEGIN` on its line.
     has_text_before_boundary: bool,
-    label: &'a str,
-    /// `None` if the `END` boundary is missing.
-    base64: Option<&'a str>,
+    text: &'a str,
 }
 
 impl PemSection<'_> {
+    fn is_certificate(&self) -> bool {
+        let first_line = self.text.lines().next().unwrap_or_default();
+        first_line.contains(CERTIFICATE_LABEL_END)
+    }
+
     fn certificate(&self) -> Result<CertificateDer<'static>, PemFlaw> {
         if self.has_text_before_boundary {
             return Err(PemFlaw::TextBeforeBoundary);
         }
-        if self.label != CERTIFICATE {
-            return Err(PemFlaw::OtherLabel);
-        }
 
-        let certificate: CertificateDer<'static> = self.parse().ok_or(PemFlaw::Undecodable)?;
+        let certificate: CertificateDer<'static> = PemObject::from_pem_slice(self.text.as_bytes())
+            .map_err(|error| match error {
+                Error::NoItemsFound => PemFlaw::OtherLabel,
+                _ => PemFlaw::Undecodable,
+            })?;
         AnyRef::from_der(&certificate).map_err(|_| PemFlaw::WrongLength)?;
         Ok(certificate)
-    }
-
-    /// Rewrites the section in the strict form that rustls expects, and parses it.
-    fn parse<T: PemObject>(&self) -> Option<T> {
-        let label = self.label;
-        let base64: Zeroizing<String> = Zeroizing::new(self.base64?.split_whitespace().collect());
-        let text = Zeroizing::new(format!(
-            "{BEGIN}{label}{DASHES}\n{}\n{END}{label}{DASHES}\n",
-            base64.as_str()
-        ));
-
-        T::from_pem_slice(text.as_bytes()).ok()
     }
 }
 
@@ -161,15 +134,12 @@ fn sections(text: &str) -> impl Iterator<Item = PemSection<'_>> {
             return None;
         }
 
-        // A section that was cut short must not take the `END` boundary of the next section.
-        let until_next_section = text[offset + BEGIN.len()..].split(BEGIN).next()?;
-        let (label, rest) = until_next_section.split_once(DASHES)?;
-
+        // A section that was cut short must not take the `END` of the next section.
+        let rest = text[offset + BEGIN.len()..].split(BEGIN).next()?;
         Some(PemSection {
-            begin_byte_offset: offset,
+            byte_offset: offset,
             has_text_before_boundary: !line_prefix.is_empty() && !line_prefix.ends_with(DASHES),
-            label,
-            base64: rest.split_once(END).map(|(base64, _)| base64),
+            text: &text[offset..offset + BEGIN.len() + rest.len()],
         })
     })
 }

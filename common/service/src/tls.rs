@@ -74,32 +74,20 @@ pub enum CertificateFault {
     Alone,
     /// A file cannot be read.
     #[error("{}: {source}", path.display())]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// Cause.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// A file holds no certificate.
     #[error("{}: no certificate in it; expected PEM, the server's own certificate first", path.display())]
-    NoCertificate {
-        /// The file.
-        path: PathBuf,
-    },
+    NoCertificate { path: PathBuf },
     /// A certificate has a flaw, and the file cannot be used without that certificate.
     #[error("{}: {certificate}", path.display())]
     Damaged {
-        /// The file.
         path: PathBuf,
         /// The certificate's line, and its flaw.
         certificate: SkippedCertificate,
     },
     /// A file holds no key.
-    #[error("{}: no private key in it; expected PEM without a password", path.display())]
-    NoKey {
-        /// The file.
-        path: PathBuf,
-    },
+    #[error("{}: no private key in it; expected PEM without a password or indentation", path.display())]
+    NoKey { path: PathBuf },
     /// Certificate and key do not belong together.
     #[error("{}: not the key of the first certificate in {}; name files that belong together", key.display(), certificate.display())]
     OtherKey {

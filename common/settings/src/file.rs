@@ -16,9 +16,7 @@ const MAX_BYTES: u64 = 1 << 20;
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {fault}", path.display())]
 pub struct SettingsFileError {
-    /// The file.
     pub path: PathBuf,
-    /// Cause.
     pub fault: SettingsFileFault,
 }
 
@@ -31,28 +29,24 @@ pub enum SettingsFileFault {
     /// The file is not valid TOML, or has a value of an unsupported type.
     #[error("line {line}: {detail}")]
     Toml {
-        /// Line number.
         line: usize,
         /// The parser's explanation.
         detail: String,
     },
     /// A table is not that of a role.
     #[error("unknown table [{name}]; the tables are [registry], [gateway] and [node]")]
-    Table {
-        /// The table's name.
-        name: String,
-    },
+    Table { name: String },
     /// Two keys in one table are different spellings of the same setting.
     #[error("{name} is set twice; keep one")]
-    Twice {
-        /// The setting.
-        name: String,
-    },
+    Twice { name: String },
     /// A line of an env file is not an assignment.
     #[error("line {line}: expected KEY=VALUE")]
-    Line {
-        /// Line number.
-        line: usize,
+    Line { line: usize },
+    /// A file whose name does not say its form is valid in neither.
+    #[error("{as_env}; or, if the file is TOML, {as_toml}")]
+    Neither {
+        as_env: Box<Self>,
+        as_toml: Box<Self>,
     },
 }
 
@@ -75,7 +69,6 @@ pub struct SettingsFileEntry {
 pub struct SettingsFile {
     /// The file's path, or that of the original if a copy was read.
     pub path: PathBuf,
-    /// The file's content.
     pub text: String,
     /// The settings in the file.
     pub entries: Vec<SettingsFileEntry>,
@@ -83,7 +76,7 @@ pub struct SettingsFile {
 
 impl SettingsFile {
     /// Reads a TOML or env file. The ending `.toml` or `.env` determines the format. With any other
-    /// name, the format is guessed from the content.
+    /// name, valid TOML is read as TOML, and everything else as an env file.
     ///
     /// # Errors
     /// When the file cannot be read or parsed.
@@ -115,10 +108,10 @@ impl SettingsFile {
             .is_some_and(|extension| extension.eq_ignore_ascii_case("toml"));
         let is_env = path.as_os_str().as_encoded_bytes().ends_with(b".env");
 
-        let entries = if is_toml || (!is_env && looks_like_toml(&text)) {
-            toml_entries(&text)?
-        } else {
-            env_entries(&text)?
+        let entries = match (is_toml, is_env) {
+            (true, _) => toml_entries(&text)?,
+            (_, true) => env_entries(&text)?,
+            _ => entries_of_either_form(&text)?,
         };
         Ok(Self {
             path,
@@ -138,25 +131,23 @@ impl SettingsFile {
     }
 }
 
-/// Returns whether a text has a table header, a line such as `key = …`, or only lower-case keys.
-/// The variables of an env file are in upper case.
-fn looks_like_toml(text: &str) -> bool {
-    let is_toml_assignment = |line: &str| {
-        line.starts_with(char::is_lowercase) && line.contains(" =") && !line.starts_with("export ")
-    };
-    let has_only_lower_case_keys = || {
-        DeTable::parse(text).is_ok_and(|top| {
-            top.get_ref()
-                .keys()
-                .all(|key| key.get_ref().starts_with(char::is_lowercase))
-        })
+/// Reads a file whose name does not say its form.
+fn entries_of_either_form(text: &str) -> Result<Vec<SettingsFileEntry>, SettingsFileFault> {
+    let is_among = |entry: &SettingsFileEntry, others: &[SettingsFileEntry]| {
+        let mut others = others.iter();
+        others.any(|other| other.variable_name == entry.variable_name && other.value == entry.value)
     };
 
-    let has_toml_line = text
-        .lines()
-        .map(str::trim_start)
-        .any(|line| line.starts_with('[') || is_toml_assignment(line));
-    has_toml_line || has_only_lower_case_keys()
+    match (toml_entries(text), env_entries(text)) {
+        // `KEY=""` is valid in both forms, and only in an env file does it unset any setting.
+        (Ok(toml), Ok(env)) if toml.iter().all(|entry| is_among(entry, &env)) => Ok(env),
+        (Err(SettingsFileFault::Toml { .. }), Ok(env)) => Ok(env),
+        (Err(toml @ SettingsFileFault::Toml { .. }), Err(env)) => Err(SettingsFileFault::Neither {
+            as_env: Box::new(env),
+            as_toml: Box::new(toml),
+        }),
+        (toml, _) => toml,
+    }
 }
 
 fn toml_entries(text: &str) -> Result<Vec<SettingsFileEntry>, SettingsFileFault> {
@@ -239,7 +230,7 @@ fn env_entries(text: &str) -> Result<Vec<SettingsFileEntry>, SettingsFileFault> 
             continue;
         }
 
-        let content = content.strip_prefix("export ").unwrap_or(content);
+        let content = content.trim_prefix("export ");
         let (name, value) = content
             .split_once('=')
             .ok_or(SettingsFileFault::Line { line })?;

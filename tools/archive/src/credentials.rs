@@ -60,34 +60,22 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub enum CredentialsError {
     /// The file cannot be read.
     #[error("the credentials file {}: {cause}", path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// Why not.
-        cause: io::Error,
-    },
+    File { path: PathBuf, cause: io::Error },
     /// A half of the access key is absent.
     #[error(
         "the credentials lack {name}; set it in the file of --credentials-file (BACKUP_CREDENTIALS_FILE), or as a variable if \
          there is no such file. For a cloud machine's own role, add ?credentials=instance to the URL"
     )]
-    Lacking {
-        /// Its variable.
-        name: &'static str,
-    },
-    /// The file is of a kind that has no access key.
+    Lacking { name: &'static str },
+    /// The file has none of the documented forms, or no access key.
     #[error(
-        "the credentials lack {KEY_ID}: their file is {form}. Use the lines {KEY_ID}=… and {SECRET}=…, the console's CSV file \
-         with an access key, or the output of `aws configure export-credentials`"
+        "the credentials lack {KEY_ID}, or their file has other text too. Save only the lines {KEY_ID}=… and {SECRET}=…, or \
+         use the console's CSV file with an access key, or the output of `aws configure export-credentials`"
     )]
-    Form {
-        /// What the file is.
-        form: &'static str,
-    },
+    Form,
     /// The file has profiles, but not the wanted one.
     #[error("the credentials file has no profile {wanted:?}; set {PROFILE} to one of {found:?}")]
     Profile {
-        /// The wanted profile.
         wanted: String,
         /// The profiles in the file.
         found: Vec<String>,
@@ -99,10 +87,7 @@ pub enum CredentialsError {
     Rows,
     /// A value cannot be sent.
     #[error("{name} is invalid; check it for typing errors")]
-    Invalid {
-        /// Its variable.
-        name: &'static str,
-    },
+    Invalid { name: &'static str },
     /// The CA cannot be read.
     #[error("{CA}: {0}")]
     Ca(#[from] CertificateFault),
@@ -117,8 +102,7 @@ pub struct BucketCredentials {
     effective_values: Values,
     /// The environment's values, kept for the next reading of the file.
     environment_values: Values,
-    /// The file, and a description of its form.
-    file_and_format_description: Option<(PathBuf, &'static str)>,
+    file: Option<PathBuf>,
 }
 
 impl BucketCredentials {
@@ -146,9 +130,8 @@ impl BucketCredentials {
                 }
             })?;
             let profile = variable(PROFILE).filter(|name| !name.is_empty());
-            let (values, form) = file::parse(&Zeroizing::new(text), profile.as_deref())?;
-            credentials.effective_values = values;
-            credentials.file_and_format_description = Some((path.to_owned(), form));
+            credentials.effective_values = file::parse(&Zeroizing::new(text), profile.as_deref())?;
+            credentials.file = Some(path.to_owned());
         }
 
         // With a file, skip the first group, which is the access key.
@@ -168,8 +151,8 @@ impl BucketCredentials {
 
     /// Reads the file again, unless it is a pipe.
     pub(crate) fn read_again(&self) -> Result<Self, CredentialsError> {
-        match &self.file_and_format_description {
-            Some((path, _)) if path.is_file() => Self::read(Some(path), &|name| {
+        match &self.file {
+            Some(path) if path.is_file() => Self::read(Some(path), &|name| {
                 Some(self.environment_values.get(name)?.to_string())
             }),
             _ => Ok(self.clone()),
@@ -245,14 +228,14 @@ impl BucketCredentials {
                 Err(CredentialsError::Invalid { name })
             }
         };
-        let required = |name| match (self.first(&[name]), &self.file_and_format_description) {
+        let required = |name| match (self.first(&[name]), &self.file) {
             // Quotes and separators are left over from a syntax that the file's parser does not
             // know. Check only the key ID, because a secret may contain such characters.
             (Some(value), _) if name == KEY_ID && value.contains(['"', '\'', ',', ';']) => {
                 Err(CredentialsError::Invalid { name })
             }
             (Some(value), _) => checked(name, value),
-            (None, Some((_, form))) if name == KEY_ID => Err(CredentialsError::Form { form }),
+            (None, Some(_)) if name == KEY_ID => Err(CredentialsError::Form),
             (None, _) => Err(CredentialsError::Lacking { name }),
         };
 

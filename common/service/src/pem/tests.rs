@@ -1,4 +1,4 @@
-//! Bundles as people join and paste them.
+//! Bundles as people join them.
 
 use super::*;
 use crate::tls::tests::Authority;
@@ -24,8 +24,6 @@ fn two_concatenated_certificates_are_read_despite_stray_text_and_white_space() {
         format!("{}\u{feff}{}", first.trim_end(), second.trim_end()),
         format!("# Acme\n{first}\nsubject=CN = Birch\n{second}Regards"),
         clean.replace('\n', "\r\n"),
-        clean.replace('\n', "\n    "),
-        clean.replace('\n', " "),
     ] {
         assert_eq!(read(&text), expected, "{text}");
     }
@@ -51,6 +49,8 @@ fn a_flawed_certificate_is_skipped_with_its_line_and_its_neighbours_are_read() {
     for (flawed, flaw) in [
         (lines[..3].join("\n"), PemFlaw::Undecodable),
         (lines.join("\n> "), PemFlaw::Undecodable),
+        (lines.join("\n    "), PemFlaw::Undecodable),
+        (lines.join(" "), PemFlaw::Undecodable),
         (
             [&lines[..2], &lines[3..]].concat().join("\n"),
             PemFlaw::WrongLength,
@@ -70,26 +70,6 @@ fn a_flawed_certificate_is_skipped_with_its_line_and_its_neighbours_are_read() {
             "{flawed}"
         );
         assert_eq!(bundle.certificates, vec![certificate.der().clone(); 2]);
-    }
-}
-
-#[test]
-fn a_utf_16_certificate_before_or_after_a_utf_8_one_is_skipped_and_reported() {
-    let pem = Authority::new().certificate.pem();
-    let utf16 = Vec::from_iter(pem.encode_utf16().flat_map(u16::to_le_bytes));
-
-    for bytes in [
-        [&[0xff, 0xfe], &utf16[..], pem.as_bytes()].concat(),
-        [pem.as_bytes(), &utf16[..]].concat(),
-    ] {
-        let bundle = CertificateBundle::parse(&user_file::read_from(&bytes[..], 1 << 20).unwrap());
-
-        let skipped = SkippedCertificate {
-            line: pem.lines().count() + 1,
-            flaw: PemFlaw::OtherEncoding,
-        };
-        assert_eq!(bundle.skipped_certificates, [skipped]);
-        assert_eq!(bundle.certificates.len(), 1);
     }
 }
 

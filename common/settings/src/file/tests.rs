@@ -53,6 +53,12 @@ fn faults_name_their_location_and_never_quote_a_value() {
         ),
         ("a.toml", "a_b = 1\nA-B = 2", "A_B is set twice"),
         ("a.conf", "A=1\nsecret", "line 2: expected KEY=VALUE"),
+        ("a.conf", "[nodes]\na = 1", "unknown table [nodes]"),
+        (
+            "a.conf",
+            "[node]\na = secret",
+            "line 1: expected KEY=VALUE; or, if the file is TOML, line 2: ",
+        ),
     ] {
         let fault = parse(name, text).unwrap_err().to_string();
         assert!(
@@ -76,4 +82,30 @@ fn toml_is_recognised_under_any_name() {
             "{text}"
         );
     }
+}
+
+#[test]
+fn an_env_file_is_read_under_any_name() {
+    let key = format!("0x{}", "ab".repeat(32));
+    for (text, value) in [
+        ("A=1", "1"),
+        ("A=2h", "2h"),
+        ("export A='b c'", "b c"),
+        ("A=1\nA=2", "2"),
+        (&format!("A={key}"), key.as_str()),
+    ] {
+        let file = parse("chain.conf", text).unwrap();
+        assert_eq!(file.get(None, "A"), Some(value), "{text}");
+    }
+
+    let line_of_empty =
+        |text| parse("chain.conf", text).unwrap().entries[0].empty_value_line_number;
+    assert_eq!(line_of_empty("A=\"\""), None);
+    assert_eq!(line_of_empty("a = \"\""), Some(1));
+}
+
+#[test]
+fn a_toml_list_is_a_list_whatever_the_case_of_its_key() {
+    let file = parse("chain.conf", "RPC_METHODS = ['eth_', 'net_']").unwrap();
+    assert_eq!(file.get(None, "RPC_METHODS"), Some("eth_,net_"));
 }

@@ -22,13 +22,11 @@ fn s3_credentials_are_parsed_from_env_ini_json_and_csv_formats() {
         "[default]\naws_access_key_id = id\naws_secret_access_key = a/b=\n[other]\naws_access_key_id = x",
         "[default] # ours\naws_access_key_id: id\naws_secret_access_key: a/b=\n; aws_access_key_id = x\n[other]",
         "$Env:AWS_ACCESS_KEY_ID=\"id\"\n$env:AWS_SECRET_ACCESS_KEY = 'a/b='",
-        "export AWS_ACCESS_KEY_ID=\"id\";\nexport AWS_SECRET_ACCESS_KEY='a/b=';",
-        "accessKeyId: 'id',\nsecretAccessKey: \"a/b=\",",
-        "set AWS_ACCESS_KEY_ID=id\nSET \"AWS_SECRET_ACCESS_KEY=a/b=\"",
+        "set AWS_ACCESS_KEY_ID=id\nset AWS_SECRET_ACCESS_KEY=a/b=",
         "set -gx AWS_ACCESS_KEY_ID \"id\"\nset -gx AWS_SECRET_ACCESS_KEY \"a/b=\"",
         "AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACCESS_KEY=a/b=\n// AWS_ACCESS_KEY_ID=x\nAWS_ACCESS_KEY_ID_2=x",
         r#"{"Version": 1, "AccessKeyId": "id", "SecretAccessKey": "a/b="}"#,
-        r#"{"Credentials": {"AccessKeyId": "id", "SecretAccessKey": "a\/b="}}"#,
+        r#"{"AccessKeyId": "id", "SecretAccessKey": "a\/b=", "SessionToken": "t"}"#,
         "\u{feff}Access key ID,Secret access key\r\nid,a/b=\r\n",
         "User name;Password;Access key ID;Secret access key\nann;;\"id\";\"a/b=\"\n;;;",
     ] {
@@ -52,32 +50,33 @@ fn the_named_profile_is_used_and_no_other() {
 
 #[test]
 fn an_unusable_credentials_file_gets_an_error_that_names_the_fault_but_leaks_no_secret() {
+    let how_to_save = "Save only the lines AWS_ACCESS_KEY_ID=";
     for (text, form) in [
-        ("", "empty"),
+        ("", how_to_save),
         (
             "AWS_ACCESS_KEY_ID=hidden\nAWS_SECRET_ACCESS_KEY=",
             "lack AWS_SECRET_ACCESS_KEY",
         ),
-        ("[default]\nsso_session = hidden", "SSO"),
-        (
-            "[default]\ncredential_process = hidden",
-            "credential_process",
-        ),
-        ("-----BEGIN PRIVATE KEY-----\nhidden", "PEM"),
-        ("{\"AccessKeyId\": \"hidden", "invalid JSON"),
+        ("[default]\nsso_session = hidden", how_to_save),
+        ("-----BEGIN PRIVATE KEY-----\nhidden", how_to_save),
+        ("{\"AccessKeyId\": \"hidden", how_to_save),
         (
             "// the key\n{\n  \"AccessKeyId\": \"hidden\",\n  \"SecretAccessKey\": \"hidden\"\n}",
-            "JSON with other text",
+            how_to_save,
         ),
         (
-            "$ aws sts\n{\"Credentials\": {\"AccessKeyId\": \"hidden\", \"SecretAccessKey\": \"hidden\"}}",
-            "JSON with other text",
+            "{\"Credentials\": {\"AccessKeyId\": \"hidden\", \"SecretAccessKey\": \"hidden\"}}",
+            how_to_save,
+        ),
+        (
+            "AWS_ACCESS_KEY_ID=hidden\nAWS_SECRET_ACCESS_KEY=hidden\nhidden",
+            how_to_save,
         ),
         (
             "AWS_ACCESS_KEY_ID=hidden;\nAWS_SECRET_ACCESS_KEY=hidden;",
             "AWS_ACCESS_KEY_ID is invalid",
         ),
-        ("User name,Password\nann,hidden", "sign-in password"),
+        ("User name,Password\nann,hidden", how_to_save),
         (
             "Access key ID,Secret access key\na,hidden\nb,hidden",
             "one row",
