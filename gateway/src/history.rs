@@ -40,7 +40,7 @@ use futures::future::{BoxFuture, Either, select};
 use serde_json::json;
 use tokio::sync::Notify;
 
-pub use self::old_node::{OldEndpoint, OldEndpoints};
+pub use self::old_node::OldEndpoints;
 use self::{
     answer::{HistoryAnswerLimits, RawResult},
     old_copy::OldChainCopy,
@@ -91,7 +91,7 @@ impl OldChainHistory {
                 OldChainSources::Copy(OldChainCopy::new(directory.clone()))
             }
             HistoryUrl::Node(url) => {
-                let endpoint = OldEndpoint::named(url, &config.outbound_proxy, trust)?;
+                let endpoint = old_node::named_endpoint(url, &config.outbound_proxy, trust)?;
                 OldChainSources::Servers(Arc::new(move || vec![endpoint.clone()]))
             }
         };

@@ -92,9 +92,10 @@ mod warnings;
 mod watch;
 mod websocket;
 
+pub use axolotl_service::old_node::OldEndpoint;
 pub use config::{DevAccountsMode, GatewayArgs, GatewayConfig, HistoryUrl, MAX_RECEIPT_DELAY};
 pub use embedded::{EmbeddedConfig, EmbeddedGateway, EmbeddedRequest};
-pub use history::{OldEndpoint, OldEndpoints};
+pub use history::OldEndpoints;
 pub use local::LocalNode;
 pub use metrics::{EmbeddedMetrics, declared_metrics};
 pub use process::run;

@@ -14,6 +14,7 @@
 //! | [`http_server`] | the accept loop for HTTP/1, with bounds on connections, bodies and time |
 //! | [`http_url`] | one URL in a setting |
 //! | [`log_files`] | opening and rotating log files |
+//! | [`old_node`] | calls to a node of the chain that this one continues |
 //! | [`on_demand`] | a broadcast whose producer runs only while somebody subscribes |
 //! | [`signals`] | which signals stop a service |
 //! | [`telemetry`] | log output |
@@ -48,6 +49,7 @@ pub mod http_client;
 pub mod http_server;
 pub mod http_url;
 pub mod log_files;
+pub mod old_node;
 pub mod on_demand;
 pub mod origins;
 pub mod outbound;

@@ -11,17 +11,9 @@ use std::{
 
 use alloy_primitives::{B256, U64};
 use axolotl_jsonrpc::source::EventError;
-use axolotl_service::{
-    http_client::{self, RenewableClient, TlsTrust},
-    outbound::{OutboundRoute, ProxySettings},
-    url_secrets::UrlSecrets,
-};
+use axolotl_service::{http_client::TlsTrust, old_node::OldEndpoint, outbound::ProxySettings};
 use parking_lot::Mutex;
-use reqwest::{
-    StatusCode, Url,
-    header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue},
-    redirect::Policy,
-};
+use reqwest::{StatusCode, Url, redirect::Policy};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use tokio::{
@@ -64,21 +56,6 @@ struct Inclusion {
     block_number: Option<U64>,
 }
 
-/// A server that may have the old chain's blocks, and how it is called.
-#[derive(Clone)]
-pub struct OldEndpoint {
-    /// A client that trusts the server's certificate.
-    pub http: RenewableClient,
-    /// The server's JSON-RPC address. It is never shown.
-    pub url: String,
-    /// The credentials, unless they are in the URL.
-    pub authorization: Option<HeaderValue>,
-    /// What is hidden when an answer of the server is quoted.
-    pub secrets_to_redact: UrlSecrets,
-    /// Whether `http` reaches the server through a proxy.
-    pub proxy_route: Arc<OutboundRoute>,
-}
-
 /// Returns the servers that may have the old chain's blocks now, the preferred one first.
 pub type OldEndpoints = Arc<dyn Fn() -> Vec<OldEndpoint> + Send + Sync>;
 
@@ -115,39 +92,24 @@ pub(super) struct OldNode {
     has_last_probe_timed_out: AtomicBool,
 }
 
-impl OldEndpoint {
-    /// Returns the node at `HISTORY_URL`.
-    pub(super) fn named(
-        url: &Url,
-        outbound: &ProxySettings,
-        trust: TlsTrust,
-    ) -> reqwest::Result<Self> {
-        // Trust the system's CAs too. `CA_FILE` usually holds only this chain's CA, which has not
-        // signed the old node's certificate.
-        let trust = match trust {
-            TlsTrust::Reloaded(current) => {
-                TlsTrust::Reloaded(Arc::new(move || current().with_system()))
-            }
-            fixed => fixed.with_system(),
-        };
-        let proxy = outbound.clone();
-        let http = RenewableClient::new(move || {
-            proxy
-                .apply(http_client::trusting(trust.clone()))?
-                .redirect(Policy::none())
-                .pool_idle_timeout(IDLE_TIMEOUT)
-                .build()
-        })?;
-
-        let route = outbound.route(url);
-        Ok(Self {
-            http,
-            secrets_to_redact: route.secrets(),
-            proxy_route: Arc::new(route),
-            url: url.to_string(),
-            authorization: None,
-        })
-    }
+/// Returns the node at `HISTORY_URL`.
+pub(super) fn named_endpoint(
+    url: &Url,
+    outbound: &ProxySettings,
+    trust: TlsTrust,
+) -> reqwest::Result<OldEndpoint> {
+    // Trust the system's CAs too. `CA_FILE` usually holds only this chain's CA, which has not
+    // signed the old node's certificate.
+    let trust = match trust {
+        TlsTrust::Reloaded(current) => {
+            TlsTrust::Reloaded(Arc::new(move || current().with_system()))
+        }
+        fixed => fixed.with_system(),
+    };
+    OldEndpoint::new(url, outbound, trust, |http| {
+        http.redirect(Policy::none())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+    })
 }
 
 impl OldNode {
@@ -236,17 +198,7 @@ impl OldNode {
         method: &str,
         params: &Value,
     ) -> Result<Result<RawResult, Refused>, HistoryFault> {
-        let mut post = endpoint
-            .http
-            .current()
-            .post(&endpoint.url)
-            .header(CONTENT_TYPE, "application/json");
-        if let Some(authorization) = &endpoint.authorization {
-            post = post.header(AUTHORIZATION, authorization);
-        }
-
-        let post = post.body(request("1", method, params));
-        let response = endpoint.http.send(post).await;
+        let response = endpoint.post(request("1", method, params), None).await;
         let response = response.map_err(|error| HistoryFault::Unreachable {
             cause: endpoint.proxy_route.failure(&error.without_url()),
         })?;

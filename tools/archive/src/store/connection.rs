@@ -12,8 +12,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axolotl_common::crypto::random_bytes;
 use axolotl_service::backup_url::S3Location;
+use backon::{BackoffBuilder, ExponentialBuilder};
 use object_store::aws::{AmazonS3, Checksum};
 use tokio::{
     sync::watch,
@@ -24,9 +24,14 @@ use super::failure::S3RequestFailure;
 use crate::{ArchiveError, BucketCredentials};
 
 const BRIEF_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
-const LONG_RETRY_TIMEOUT: Duration = Duration::from_secs(300);
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+const LONG_RETRY_TIMEOUT: Duration = Duration::from_mins(5);
+const MAX_DELAY: Duration = Duration::from_secs(5);
+/// Jitter up to doubles each delay, which keeps throttled requests from returning together.
+const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(50))
+    .with_max_delay(MAX_DELAY)
+    .with_jitter()
+    .without_max_times();
 
 /// For how long after its first failure a request is repeated.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -138,7 +143,7 @@ impl BucketConnection {
             BRIEF_RETRY_TIMEOUT
         };
         let mut first_failed_at = None;
-        let mut backoff = MIN_BACKOFF;
+        let mut delays = BACKOFF.build();
         let mut notify = Some(self.on_retry);
 
         loop {
@@ -175,10 +180,7 @@ impl BucketConnection {
                 notify(&failure.about(request.object_name));
             }
 
-            // Jitter keeps throttled requests from returning together.
-            let [jitter]: [u8; 1] = random_bytes();
-            sleep(backoff / 2 + backoff * u32::from(jitter) / 512).await;
-            backoff = MAX_BACKOFF.min(2 * backoff);
+            sleep(delays.next().unwrap_or(MAX_DELAY)).await;
         }
     }
 

@@ -2,32 +2,32 @@
 
 use std::time::Duration;
 
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
+
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 const MAX_DELAY: Duration = Duration::from_secs(10);
 /// Longest `Retry-After` that is obeyed.
-const MAX_REQUESTED_DELAY: Duration = Duration::from_secs(60);
+const MAX_REQUESTED_DELAY: Duration = Duration::from_mins(1);
 /// The page size doubles after this many successes in a row. At the node's limit, one request
 /// therefore fails for every this many that succeed.
 const SUCCESSES_BEFORE_GROWTH: u32 = 16;
 
 /// The delays between the attempts at one request.
-pub(super) struct Backoff {
-    next_delay: Duration,
-}
+pub(super) struct Backoff(ExponentialBackoff);
 
 impl Backoff {
     pub(super) fn new() -> Self {
-        Self {
-            next_delay: FIRST_DELAY,
-        }
+        let delays = ExponentialBuilder::new()
+            .with_min_delay(FIRST_DELAY)
+            .with_max_delay(MAX_DELAY)
+            .without_max_times();
+        Self(delays.build())
     }
 
     /// Returns the next delay, which is at least what the server `requested`.
     pub(super) fn delay(&mut self, requested: Option<Duration>) -> Duration {
         let requested = requested.unwrap_or_default().min(MAX_REQUESTED_DELAY);
-        let delay = self.next_delay.max(requested);
-        self.next_delay = (self.next_delay * 2).min(MAX_DELAY);
-        delay
+        self.0.next().unwrap_or(MAX_DELAY).max(requested)
     }
 }
 

@@ -9,17 +9,13 @@ use std::time::Duration;
 use alloy_json_rpc::ErrorPayload;
 use axolotl_client::http;
 use axolotl_service::{
-    basic_auth,
     bearer::BearerToken,
     http_client::{self, ServerTlsFault, TlsTrust},
-    outbound::{OutboundRoute, ProxySettings},
-    url_secrets::{self, UrlSecrets},
+    old_node::OldEndpoint,
+    outbound::ProxySettings,
+    url_secrets,
 };
-use reqwest::{
-    StatusCode, Url,
-    header::{AUTHORIZATION, HeaderMap, RETRY_AFTER},
-    redirect::Policy,
-};
+use reqwest::{StatusCode, header::RETRY_AFTER, redirect::Policy};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json, value::RawValue};
 
@@ -50,13 +46,13 @@ impl OldNodeRequestLimits {
     };
     /// For a request that can be repeated in smaller parts.
     pub(super) const DIVISIBLE: Self = Self {
-        timeout: Duration::from_secs(60),
+        timeout: Duration::from_mins(1),
         max_response_bytes: 16 << 20,
     };
     /// For a request that cannot be split. A trace may take minutes, and a GoQuorum block of 700
     /// million gas can hold call data that takes 87 MB in hexadecimal.
     pub(super) const WHOLE: Self = Self {
-        timeout: Duration::from_secs(600),
+        timeout: Duration::from_mins(10),
         max_response_bytes: 128 << 20,
     };
 }
@@ -163,11 +159,7 @@ struct Response {
 }
 
 pub(super) struct OldNodeTransport {
-    http: reqwest::Client,
-    /// The node's URL as the user gave it, but without credentials.
-    url_without_credentials: Url,
-    route: OutboundRoute,
-    url_secrets: UrlSecrets,
+    endpoint: OldEndpoint,
 }
 
 impl OldNodeTransport {
@@ -178,33 +170,17 @@ impl OldNodeTransport {
         outbound: &ProxySettings,
         trust: TlsTrust,
     ) -> anyhow::Result<Self> {
-        let route = outbound.route(&url.parse()?);
-        let secrets = route.secrets();
-        let (url, credentials) = basic_auth::split(url);
-        let authorization = credentials.or(token.map(BearerToken::header));
-
-        // Follow only 307 and 308. After any other redirect, the call would be repeated as a GET,
-        // without its body.
-        let redirects = Policy::custom(|attempt| match attempt.status().as_u16() {
-            307 | 308 if attempt.previous().len() <= MAX_REDIRECTS => attempt.follow(),
-            _ => attempt.stop(),
-        });
-        let http = outbound
-            .apply(http_client::trusting(trust))?
-            .default_headers(HeaderMap::from_iter(
-                authorization.map(|value| (AUTHORIZATION, value)),
-            ))
-            .redirect(redirects)
-            .connect_timeout(CONNECT_TIMEOUT)
-            .build()?;
-
-        let url = url.parse()?;
-        Ok(Self {
-            http,
-            url_without_credentials: url,
-            route,
-            url_secrets: secrets,
-        })
+        let mut endpoint = OldEndpoint::new(&url.parse()?, outbound, trust, |http| {
+            // Follow only 307 and 308. After any other redirect, the call would be repeated as a
+            // GET, without its body.
+            let redirects = Policy::custom(|attempt| match attempt.status().as_u16() {
+                307 | 308 if attempt.previous().len() <= MAX_REDIRECTS => attempt.follow(),
+                _ => attempt.stop(),
+            });
+            http.redirect(redirects).connect_timeout(CONNECT_TIMEOUT)
+        })?;
+        endpoint.authorization = endpoint.authorization.or(token.map(BearerToken::header));
+        Ok(Self { endpoint })
     }
 
     pub(super) async fn call(
@@ -261,11 +237,10 @@ impl OldNodeTransport {
         request: &Value,
         limits: OldNodeRequestLimits,
     ) -> Result<Vec<u8>, CallError> {
-        let request = self
-            .http
-            .post(self.url_without_credentials.clone())
-            .json(request);
-        let response = request.timeout(limits.timeout).send().await;
+        let response = self
+            .endpoint
+            .post(request.to_string(), Some(limits.timeout))
+            .await;
         let mut response = response.map_err(|error| self.failure(error))?;
 
         let status = response.status();
@@ -297,11 +272,12 @@ impl OldNodeTransport {
         }
 
         Err(CallError::Status {
-            url: url_secrets::shown(self.url_without_credentials.as_str()),
+            url: url_secrets::shown(&self.endpoint.url),
             status,
             body: self.quote(&body),
             remedy: self
-                .route
+                .endpoint
+                .proxy_route
                 .refusal(status)
                 .unwrap_or_else(|| remedy(status).to_owned()),
             retry_after: retry_after.map(Duration::from_secs),
@@ -331,7 +307,7 @@ impl OldNodeTransport {
     }
 
     fn failure(&self, error: reqwest::Error) -> CallError {
-        let url = url_secrets::shown(self.url_without_credentials.as_str());
+        let url = url_secrets::shown(&self.endpoint.url);
         let is_tls = ServerTlsFault::from_error_chain(&error).is_some();
         let is_connect = error.is_connect();
 
@@ -342,7 +318,7 @@ impl OldNodeTransport {
         };
         let error = error.without_url();
         let cause = diagnosis.unwrap_or_else(|| http::describe_error(&error));
-        let why = self.route.explain(&error, cause);
+        let why = self.endpoint.proxy_route.explain(&error, cause);
 
         if is_tls {
             CallError::Tls { url, why }
@@ -359,7 +335,7 @@ impl OldNodeTransport {
     }
 
     fn quote(&self, text: &[u8]) -> String {
-        self.url_secrets.quote(text)
+        self.endpoint.secrets_to_redact.quote(text)
     }
 }
 
