@@ -77,13 +77,8 @@ struct NodeStatus {
     oldest_block: Height,
     #[serde(rename = "origin", default)]
     genesis_height: Origin,
-    /// Nodes of earlier releases omit this field, and count as ready.
-    #[serde(rename = "ready", default = "yes")]
+    #[serde(rename = "ready")]
     is_ready_for_transactions: bool,
-}
-
-fn yes() -> bool {
-    true
 }
 
 #[derive(Deserialize)]

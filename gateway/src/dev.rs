@@ -38,7 +38,7 @@ const FAUCET_WEI: u64 = 10_000_000_000_000_000_000;
 /// Most calls of the faucet within [`FAUCET_WINDOW`]. Its account has only 10,000 ether.
 const FAUCET_CALLS: usize = 30;
 /// The sliding window of the faucet's rate limit.
-const FAUCET_WINDOW: Duration = Duration::from_secs(60);
+const FAUCET_WINDOW: Duration = Duration::from_mins(1);
 
 /// A development account.
 #[derive(Debug)]

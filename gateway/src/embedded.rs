@@ -58,7 +58,6 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(1);
 pub struct EmbeddedConfig {
     /// The hash of the chain's genesis.
     pub genesis_hash: Hash,
-    /// The chain's ID.
     pub chain_id: u64,
     /// The height at which the chain begins.
     pub genesis_height: Origin,

@@ -20,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 /// Media type of a feed.
 pub(crate) const FEED_TYPE: &str = "application/x-ndjson";
 /// Longest time for a whole feed; servers end theirs after a minute.
-pub(crate) const FEED_TIMEOUT: Duration = Duration::from_secs(120);
+pub(crate) const FEED_TIMEOUT: Duration = Duration::from_mins(2);
 /// Longest wait for a line. It equals the polling interval, so a feed detects a hung server as
 /// quickly as polling does.
 const LINE_TIMEOUT: Duration = Duration::from_millis(500);

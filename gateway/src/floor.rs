@@ -1,10 +1,10 @@
 //! What the gateway knows of the chain's floor, the lowest block that it is meant to keep.
 //!
 //! A node that lacks blocks above the floor cannot tell that a hash is unknown
-//! ([`crate::lookups`]). The registry states the floor. Without a registry, or with a registry of a
-//! release up to 0.6, the floor is the lowest block that a node was seen to hold. No failure raises
-//! the floor: a node that is down keeps its entry, and both the stated and the observed values are
-//! saved in the [pin](crate::pin).
+//! ([`crate::lookups`]). The registry states the floor. A gateway with `GATEWAY_NODES` has no registry,
+//! and a new or adopted store states no floor before its first heartbeat. The floor is then the
+//! lowest block that a node was seen to hold. No failure raises the floor: a node that is down keeps
+//! its entry, and both the stated and the observed values are saved in the [pin](crate::pin).
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -68,7 +68,7 @@ impl FreshnessCheck<'_> {
             .relay(&call.raw_json, &NodeSelection::Pool, seen)
             .await;
 
-        // A node of release 0.6 answers `false` although it is cut off.
+        // A ready node answers `false` even if the gateway distrusts its head, and so is stale.
         let claims_to_be_current = reply.value() == Some(Value::Bool(false));
         match self.stalled_progress() {
             Some(progress) if claims_to_be_current => Reply::result(call.id.as_deref(), &progress),

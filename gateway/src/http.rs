@@ -45,7 +45,7 @@ const MAX_FAUCET_BYTES: usize = 1 << 10;
 /// development accounts.
 const FAUCET_METHOD: &str = "eth_sendTransaction";
 /// Time for which a browser may cache the answer to a preflight.
-const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(600);
+const PREFLIGHT_MAX_AGE: Duration = Duration::from_mins(10);
 /// Response to a GET, for people who open the address in a browser.
 const GREETING: &str = "Axolotl JSON-RPC gateway. Send calls by POST or WebSocket, for example\n{\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"eth_blockNumber\",\"params\":[]}\n";
 

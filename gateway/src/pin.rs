@@ -18,7 +18,7 @@ const FILE_NAME: &str = "gateway.json";
 pub(crate) struct Pin {
     pub(crate) genesis_hash: Hash,
     pub(crate) nodes: Vec<NodeEndpoints>,
-    /// Absent in releases up to 0.6, which ignore it.
+    /// Absent in pins that releases up to 0.6 saved.
     #[serde(rename = "floor", default)]
     pub(crate) history_floor: KnownFloor,
     /// Absent in releases up to 0.7, which ignore it.

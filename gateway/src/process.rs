@@ -22,7 +22,7 @@ use crate::{
 const MIN_THREADS: usize = 2;
 /// The longest idle time between requests, and the time limit for a request's headers. It equals
 /// the time that a node has for an answer.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
+const HEAD_TIMEOUT: Duration = Duration::from_mins(2);
 /// Longest time in which a client reads nothing of its answer, as at a node.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
 

@@ -254,7 +254,7 @@ fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
             "oldest_block": chain.oldest, "ready": !chain.is_alone,
         }),
         "eth_blockNumber" => json!(height),
-        // As in release 0.6, whether or not the node is cut off.
+        // Even when cut off, so that tests see what the gateway concludes by itself.
         "eth_syncing" => json!(false),
         // The id under which the node logs the call.
         "web3_clientVersion" => {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use crate::warnings::GatewayWarning;
 
 /// Interval at which warnings that persist are logged again.
-const REMINDER_INTERVAL: Duration = Duration::from_secs(3_600);
+const REMINDER_INTERVAL: Duration = Duration::from_hours(1);
 
 /// The conditions of the last check, and what the log already says about them.
 pub(crate) struct WarningLog {

@@ -39,7 +39,7 @@ const FAST_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// After this time without a node, polling returns to [`POLL_INTERVAL`].
 const FAST_POLL_TIMEOUT: Duration = Duration::from_secs(30);
 /// While the chain runs, its certified head is saved this often, and not with each block.
-const HEAD_SAVE_INTERVAL: Duration = Duration::from_secs(60);
+const HEAD_SAVE_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The gateway's background task.
 pub(crate) struct GatewayMonitor {

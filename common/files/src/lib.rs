@@ -17,11 +17,8 @@ const PRIVATE_FILE_MODE: u32 = 0o600;
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} {}: {source}{}", path.display(), hint(source))]
 pub struct FileError {
-    /// The attempted operation.
     pub action: &'static str,
-    /// The file.
     pub path: PathBuf,
-    /// The underlying I/O error.
     pub source: io::Error,
 }
 

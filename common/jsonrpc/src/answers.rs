@@ -387,7 +387,7 @@ mod tests {
     }
 
     fn deadline() -> CallDeadline {
-        CallDeadline::at(Instant::now() + Duration::from_secs(60))
+        CallDeadline::at(Instant::now() + Duration::from_mins(1))
     }
 
     fn result(budget: &Arc<AnswerBudget>) -> AnswerBuffer {

@@ -21,7 +21,6 @@ pub enum ErrorKind {
     Parse = -32700,
     /// The body is JSON, but not a valid call.
     InvalidRequest = -32600,
-    /// No such method.
     MethodNotFound = -32601,
     /// The parameters do not fit the method.
     InvalidParams = -32602,
@@ -74,7 +73,6 @@ pub struct RpcError {
     pub kind: ErrorKind,
     /// geth's wording.
     pub message: String,
-    /// Additional data.
     data: Option<ErrorData>,
 }
 

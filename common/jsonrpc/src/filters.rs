@@ -29,7 +29,7 @@ const MAX_FILTERS: usize = 1_000;
 /// takes a few hundred bytes.
 const MAX_FILTERS_BYTES: usize = 16 << 20;
 /// A filter that was not polled for this long is removed, as in geth.
-const FILTER_TTL: Duration = Duration::from_secs(300);
+const FILTER_TTL: Duration = Duration::from_mins(5);
 
 /// An installed filter. `next_height` is the first block that it has not reported.
 enum Filter<P> {

@@ -95,7 +95,7 @@ impl<'a> Params<'a> {
             // Remove serde's position, which would mislead: it is relative to the argument, and not
             // to the request.
             let position = format!(" at line {} column {}", error.line(), error.column());
-            let why = text.strip_suffix(&position).unwrap_or(&text);
+            let why = text.trim_suffix(&position);
             RpcError::invalid_params(format!("invalid argument {index}: {why}"))
         })
     }
@@ -464,9 +464,7 @@ from_text! {
 
 /// One value, or a list of at most `MAX`.
 pub enum OneOrMany<T, const MAX: usize> {
-    /// A single value.
     One(T),
-    /// A list.
     Many(Vec<T>),
 }
 

@@ -15,7 +15,6 @@ use crate::{error::RpcError, log_query::LogQuery, notification::NotificationEnco
 pub trait BlockSource: Sync {
     /// An encoded result. It is opaque, so that the gateway can stream a node's result.
     type Output: Send;
-    /// Why a call failed.
     type Error: From<RpcError> + Send;
     /// A position in the stream of transactions that enter the pool.
     type PoolCursor: Send;

@@ -80,7 +80,6 @@ pub struct SocketConfig {
     pub server_name: &'static str,
     /// Memory for incoming messages.
     pub incoming_message_budget: BodyBudget,
-    /// Largest incoming message.
     pub max_incoming_message_bytes: usize,
     /// Time for a message to arrive.
     pub incoming_message_timeout: Duration,

@@ -53,9 +53,7 @@ impl fmt::Display for MetricType {
 pub struct MetricDeclaration {
     /// Name, as queries use it.
     pub name: &'static str,
-    /// Type.
     pub metric_type: MetricType,
-    /// Names of its labels.
     pub label_names: &'static [&'static str],
     /// Help text, without the final period.
     pub help: &'static str,
@@ -131,7 +129,7 @@ impl<'a> MetricCatalog<'a> {
     ) {
         let registered_name = match metric_type {
             // `prometheus_client` appends `_total` itself.
-            MetricType::Counter => name.strip_suffix("_total").unwrap_or(name),
+            MetricType::Counter => name.trim_suffix("_total"),
             MetricType::Gauge | MetricType::Histogram => name,
         };
         self.registry.register(registered_name, help, metric);

@@ -94,9 +94,7 @@ pub struct TraceSpan {
     pub trace_hash: TxHash,
     /// The stage that the span measures.
     pub stage: TraceStage,
-    /// When the stage started.
     pub start: SystemTime,
-    /// When the stage ended.
     pub end: SystemTime,
     /// Further attributes, by name.
     pub attributes: Vec<(&'static str, String)>,

@@ -70,7 +70,6 @@ impl Body {
 /// A block of the copy.
 #[derive(Debug)]
 pub struct CopiedBlock {
-    /// The block's hash.
     pub hash: B256,
     /// The result of `eth_getBlockByNumber`, without `transactions`.
     pub header: Map<String, Value>,

@@ -44,7 +44,6 @@ pub enum ChainCopyError {
     /// The files are as they were written, but the content of a block is wrong.
     #[error("block {number} of the copy: {fault}")]
     Unproven {
-        /// Height of the block.
         number: u64,
         /// What is wrong with the block.
         fault: ProofFault,

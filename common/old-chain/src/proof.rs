@@ -52,7 +52,6 @@ pub enum ProofFault {
         part: &'static str,
         /// Index of the transaction in the block.
         index: usize,
-        /// Name of the field.
         field: &'static str,
     },
 }
@@ -60,9 +59,7 @@ pub enum ProofFault {
 /// A block and its receipts, verified against the block's hash.
 #[derive(Debug)]
 pub struct ProvenBlock {
-    /// The block's height.
     pub number: u64,
-    /// The block's hash.
     pub hash: B256,
     /// The hashes of its transactions.
     pub transaction_hashes: Vec<B256>,

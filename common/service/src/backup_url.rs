@@ -21,13 +21,11 @@ pub enum BackupUrl {
 /// A location in S3-compatible storage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct S3Location {
-    /// Name of the bucket.
     pub bucket_name: String,
     /// Path within the bucket, without leading or trailing slashes.
     pub prefix: String,
     /// The URL of the server, or `None` for AWS.
     pub endpoint: Option<String>,
-    /// The region.
     pub region: Option<String>,
     /// Whether the cloud's metadata service may be asked for credentials.
     pub uses_instance_role: bool,

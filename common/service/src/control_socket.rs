@@ -81,9 +81,7 @@ impl SocketPath {
 /// as [`ConnectInfo`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SocketPeer {
-    /// The peer's user ID.
     pub uid: Option<u32>,
-    /// The peer's process ID.
     pub pid: Option<u32>,
 }
 

@@ -44,17 +44,13 @@ pub enum DnsLookupError {
     /// The resolver gave up, or the name does not exist.
     #[error("DNS lookup of {name} failed: {error}")]
     Failed {
-        /// The host name.
         name: String,
         /// The resolver's error.
         error: Arc<io::Error>,
     },
     /// The call timed out while it waited for the resolver.
     #[error("DNS lookup of {name} timed out; check the name servers in /etc/resolv.conf")]
-    Unanswered {
-        /// The host name.
-        name: String,
-    },
+    Unanswered { name: String },
 }
 
 type Lookup = Result<Vec<IpAddr>, Arc<io::Error>>;

@@ -40,7 +40,6 @@ pub enum PasswordFault {
 #[derive(Debug, thiserror::Error)]
 #[error("KEY_PASSWORD_FILE={}: {fault}", path.display())]
 pub struct PasswordError {
-    /// The file.
     pub path: PathBuf,
     /// What is wrong with the file.
     pub fault: PasswordFault,

@@ -17,7 +17,7 @@ use prometheus_client::{
 };
 
 /// Each pair of reason and address is logged at most once in this period.
-const LOG_PERIOD: Duration = Duration::from_secs(60);
+const LOG_PERIOD: Duration = Duration::from_mins(1);
 /// The most lines logged in one [`LOG_PERIOD`]. Without a limit, requests from many addresses could
 /// fill the disk, or push older lines out of a rotated log.
 const MAX_LINES_PER_PERIOD: usize = 30;
@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn the_log_throttle_passes_each_key_once_per_period_and_counts_suppressed_messages() {
-        let (start, period) = (Instant::now(), Duration::from_secs(60));
+        let (start, period) = (Instant::now(), Duration::from_mins(1));
         let mut throttle = KeyedLogThrottle::new(period, 2);
 
         let in_first_period = ["a", "a", "b", "c", "a"].map(|key| throttle.pass(key, start));

@@ -285,7 +285,7 @@ impl FromStr for JwtSecret {
     /// Reads the content of the secret's file, as geth and Besu write it.
     fn from_str(text: &str) -> Result<Self, InvalidJwtSecret> {
         let text = text.trim();
-        let digits = text.strip_prefix("0x").unwrap_or(text);
+        let digits = text.trim_prefix("0x");
         let mut secret = Zeroizing::new([0_u8; JWT_SECRET_BYTES]);
         hex::decode_to_slice(digits, &mut secret[..]).map_err(|_| InvalidJwtSecret)?;
         Ok(Self(secret))

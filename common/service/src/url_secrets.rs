@@ -105,7 +105,7 @@ impl UrlSecrets {
             .chain(url.password())
             .chain(basic_credentials)
             .flat_map(|part| {
-                let decoded = String::from_utf8_lossy(&percent_decoded(part)).into_owned();
+                let decoded = String::from_utf8_lossy_owned(percent_decoded(part));
                 [part.to_owned(), decoded]
             })
             .filter(|part| part.len() >= MIN_SECRET_BYTES)

@@ -6,7 +6,6 @@ use std::{collections::BTreeSet, fmt::Display, path::Path, str::FromStr};
 #[derive(Clone, Debug, Default, PartialEq, Eq, thiserror::Error)]
 #[error("{}", lines.join("\n"))]
 pub struct ConfigurationFaults {
-    /// The messages.
     pub lines: Vec<String>,
     /// Settings whose values were refused. Their defaults are used instead, so that the remaining
     /// checks can run.

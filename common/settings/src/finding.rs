@@ -35,10 +35,7 @@ pub enum SettingProblem {
     /// The setting's path is not expanded.
     Path(PathProblem),
     /// A security setting is empty in a TOML file.
-    Empty {
-        /// Line number.
-        line: usize,
-    },
+    Empty { line: usize },
     /// A process runs with another value.
     Running {
         /// The process.

@@ -6,22 +6,16 @@ use std::{fs, os::unix::fs::FileTypeExt, path::Path};
 /// Why a path is not expanded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathProblem {
-    /// The literal path holds data. Earlier releases did not expand paths, and may have put a chain
-    /// there.
+    /// The literal path holds data. Releases up to 0.3 did not expand paths, so a stored chain may
+    /// lie there.
     #[error(
         "is taken literally, because {path} holds data; move that away to have the path expanded"
     )]
-    Literal {
-        /// The literal path.
-        path: String,
-    },
+    Literal { path: String },
     /// The path uses an unset variable. A shell would insert nothing, and so name another
     /// directory.
     #[error("uses ${name}, which is not set; set it, or write the full path")]
-    Unset {
-        /// The variable.
-        name: String,
-    },
+    Unset { name: String },
     /// The path uses syntax that only a shell can expand.
     #[error("uses shell syntax other than ~/, $NAME and ${{NAME}}; write the full path")]
     Unsupported,

@@ -42,7 +42,6 @@ const FILES_BACKED_UP_ELSEWHERE: [&str; 3] = [
 /// A setting that a role was given.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SavedSetting {
-    /// The role.
     pub role: Role,
     /// The name of the setting's variable.
     pub name: String,

@@ -23,7 +23,6 @@ use crate::{
 
 /// The declared settings of a role.
 pub trait Service: Args {
-    /// The role.
     const ROLE: Role;
     /// What the role runs with.
     type Config;

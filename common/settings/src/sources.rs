@@ -25,15 +25,11 @@ const MIN_MISSPELLING_SIMILARITY: f64 = 0.86;
 /// Where a value was given.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingSource {
-    /// A flag.
     Flag,
-    /// An environment variable.
     Variable,
     /// An entry of `NODE_ENV`.
     NodeEnv,
-    /// A file.
     File {
-        /// The file's path.
         path: PathBuf,
         /// The role whose table contains the value, or `None` at the top level.
         table: Option<Role>,

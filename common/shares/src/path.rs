@@ -14,8 +14,7 @@ const MAX_HOPS: usize = 8;
 
 /// A placeholder hop for the clients whose addresses a sender does not forward.
 const UNNAMED: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
-/// The form of [`UNNAMED`] in the header, as in RFC 7239, section 6.2. Release 0.6 treats it like a
-/// missing header.
+/// The form of [`UNNAMED`] in the header, as in RFC 7239, section 6.2.
 const UNNAMED_TEXT: &str = "unknown";
 
 /// Identifies a client by the addresses through which its call came, the nearest one first. The
@@ -49,7 +48,7 @@ impl ClientPath {
     }
 
     /// Returns the value of [`FORWARDED_FOR`] with which a call of this client is passed on. The
-    /// nearest address comes last, which is the only one that release 0.6 reads.
+    /// nearest address comes last, because each proxy appends to the header.
     pub fn to_header(&self) -> String {
         let text_of = |hop: &IpAddr| match *hop {
             UNNAMED => UNNAMED_TEXT.to_owned(),

@@ -17,7 +17,7 @@ use crate::warnings::HistoryFault;
 /// blocks from there, and as many again at even distances.
 const SAMPLES: u64 = 100;
 /// Pause after a search that failed, which may have used up the node's rate limit.
-const SEARCH_INTERVAL: Duration = Duration::from_secs(600);
+const SEARCH_INTERVAL: Duration = Duration::from_mins(10);
 
 /// The fields of a block that the search reads. They are empty if the node lacks the block.
 #[derive(Default, Deserialize)]

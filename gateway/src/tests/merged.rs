@@ -36,16 +36,6 @@ async fn concurrent_reads_are_merged_into_one_batch_only_when_there_are_many() {
 }
 
 #[tokio::test]
-async fn a_node_of_an_earlier_release_gets_each_read_alone() {
-    let node = Node::start(1);
-    let client = Client::before(&[&node]).await;
-    client.call("eth_blockNumber", json!([])).await;
-    let (calls, results) = reads(6);
-    assert_eq!(concurrently(&client, &calls).await, results);
-    assert!(node.chain().batches.is_empty());
-}
-
-#[tokio::test]
 async fn after_a_node_declines_a_read_in_a_merged_batch_it_and_later_reads_are_sent_singly() {
     for refuses_batches in [false, true] {
         let node = Node::start(1);

@@ -22,7 +22,7 @@ async fn a_receipt_is_read_again_when_the_head_moves() {
 async fn a_receipt_is_held_back_only_from_a_client_that_may_have_cached_the_nonce() {
     let web3 = "web3.py/7.13.0";
     // A receipt that is held back for an hour misses the deadline.
-    let (short, endless) = (Duration::from_millis(300), Duration::from_secs(3_600));
+    let (short, endless) = (Duration::from_millis(300), Duration::from_hours(1));
     for (agent, reads_nonce, delay) in [
         ("unknown", true, short),
         ("unknown", false, endless),

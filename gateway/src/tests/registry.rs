@@ -21,7 +21,7 @@ pub(super) fn status(nodes: Value) -> Value {
         "nodes": nodes, "genesis_hash": Hash([1; 32]),
         "total_nodes": 2, "healthy_nodes": 2, "min_nodes": 1, "max_nodes": 1, "target_nodes": 1, "consensus_possible": true,
         "scale_threshold": 1, "quorum": 1, "epoch": 0, "height": 5, "registration": "token", "warnings": [], "plan": [],
-        "decisions": [],
+        "decisions": [], "conditions": [],
     })
 }
 

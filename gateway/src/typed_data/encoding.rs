@@ -1,8 +1,8 @@
 //! The function `hashStruct` of EIP-712.
 //!
 //! `alloy-dyn-abi` parses type names and reads the values. Its own `hashStruct` is not used, because
-//! it refuses documents that release 0.6 signed: those deeper than 80 levels, and those with a
-//! member whose name is no Solidity identifier, such as `order-id`.
+//! it refuses documents that dapps ask to have signed: those deeper than 80 levels, and those with
+//! a member whose name is no Solidity identifier, such as `order-id`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -36,12 +36,11 @@ const KEPT_REGISTRY_BACKUPS: usize = 3;
 /// The most names that are held in memory from a listing that grows with the chain.
 const MAX_NAMES_IN_MEMORY: usize = 10_000;
 /// An unfinished upload that nobody has written to for this long is removed.
-const IDLE_UPLOAD_TIMEOUT: Duration = Duration::from_secs(3_600);
+const IDLE_UPLOAD_TIMEOUT: Duration = Duration::from_hours(1);
 
 /// A timeline of an archive.
 #[derive(Clone, Debug)]
 pub struct ArchivedTimeline {
-    /// The timeline's ID.
     pub id: TimelineId,
     /// Its highest block, by the names of its objects.
     pub highest_listed_height: Height,

@@ -97,11 +97,8 @@ impl fmt::Display for TimelineId {
 /// Consecutive blocks of one timeline. The segments of two writers may overlap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Segment {
-    /// The timeline.
     pub timeline: TimelineId,
-    /// Its first block.
     pub first_height: Height,
-    /// Its last block.
     pub last_height: Height,
     /// Hash of the last block.
     pub last_block_hash: Hash,
@@ -296,11 +293,8 @@ impl RestoreRoute {
 /// The objects of an archive.
 #[derive(Clone, Debug, Default)]
 pub struct ArchiveCatalog {
-    /// Its bases.
     pub base_snapshots: Vec<Base>,
-    /// Its segments.
     pub segments: Vec<Segment>,
-    /// Its packs.
     pub packs: Vec<HistoryPack>,
     /// The manifests that can be read, even where the snapshot cannot.
     pub manifests: Vec<Manifest>,

@@ -18,7 +18,6 @@ pub enum ArchiveError {
         "access is denied to {name} ({answer}); check the credentials, their rights on the bucket, and this machine's clock"
     )]
     Denied {
-        /// The object.
         name: String,
         /// The server's status, code and message.
         answer: String,
@@ -28,10 +27,7 @@ pub enum ArchiveError {
         "{name} is in cold storage, and cannot be read; restore it there (`aws s3api restore-object`), copy it to an online \
          storage class, and remove the lifecycle rule that has moved it"
     )]
-    Cold {
-        /// The object.
-        name: String,
-    },
+    Cold { name: String },
     /// The server does not know the bucket.
     #[error("the bucket does not exist; check its name, or create it")]
     NoBucket,
@@ -85,14 +81,10 @@ pub enum ArchiveError {
     },
     /// An object is gone.
     #[error("{name} is missing")]
-    Missing {
-        /// Its name.
-        name: String,
-    },
+    Missing { name: String },
     /// An object was cut or altered.
     #[error("{name} is damaged: {cause}")]
     Damaged {
-        /// Its name.
         name: String,
         /// How the damage showed.
         cause: String,
@@ -123,10 +115,7 @@ pub enum ArchiveError {
     },
     /// The storage failed, or cannot be reached.
     #[error("the storage failed: {cause}")]
-    Storage {
-        /// Its error.
-        cause: String,
-    },
+    Storage { cause: String },
 }
 
 impl From<FileError> for ArchiveError {

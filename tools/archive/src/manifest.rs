@@ -14,7 +14,7 @@ use crate::{Archive, ArchiveCatalog, ArchiveError, Base};
 /// The content of `bases/ID.json.age`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Manifest {
-    /// The base. Releases up to 0.6 read and write only this.
+    /// All that a manifest of a release up to 0.6 holds.
     #[serde(flatten)]
     pub base_snapshot: Base,
     /// The blocks of the base's chain that packs have held, and so must still hold.

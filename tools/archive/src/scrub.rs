@@ -30,7 +30,6 @@ const PACKS_PER_PASS: usize = 64;
 /// Blocks of the current timeline that must be written again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ArchiveHole {
-    /// Their heights.
     pub heights: RangeInclusive<Height>,
     /// The damaged object; `None` for a gap.
     pub damaged_segment: Option<Segment>,
@@ -39,20 +38,17 @@ pub struct ArchiveHole {
 /// What needs a repair.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ArchiveDamage {
-    /// The genesis document.
     Genesis,
     /// The newest backup of the registry.
     Registry,
     /// The manifest of a base.
     Manifest {
-        /// The base's ID.
         id: String,
     },
     /// The snapshot of a base.
     Base(Box<Base>),
     /// Blocks whose segment is damaged or missing.
     Blocks(ArchiveHole),
-    /// A pack.
     Pack(HistoryPack),
     /// A part that the storage fails to read, although it reads others. It may be intact, so it is
     /// not replaced.
@@ -73,7 +69,6 @@ pub struct ArchiveScrubFinding {
 
 /// Reads an archive at a pace that its caller sets. Every call may fail with an [`ArchiveError`].
 pub struct ArchiveScrubber<'a> {
-    /// The archive.
     pub archive: &'a Archive,
     /// Its chain.
     pub spec: &'a Arc<ChainSpec>,

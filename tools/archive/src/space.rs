@@ -24,7 +24,6 @@ pub enum BackupSpaceError {
         path.display(), *free as f64 / 1e6, *reserved as f64 / 1e6
     )]
     NoSpace {
-        /// The directory.
         path: PathBuf,
         /// Bytes that are left.
         free: u64,

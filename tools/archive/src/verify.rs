@@ -14,7 +14,6 @@ type BaseCheck = fn(&Arc<ChainSpec>, &Base, &mut dyn Read) -> Result<HistoryVeri
 
 /// Verifies objects, and moves those that fail from the catalog to `lost_object_errors`.
 pub struct ArchiveVerifier<'a> {
-    /// The archive.
     pub archive: &'a Archive,
     /// Its chain.
     pub spec: &'a Arc<ChainSpec>,

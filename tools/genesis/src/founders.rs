@@ -40,8 +40,7 @@ fn parse_file(text: &str) -> anyhow::Result<FoundingOwner> {
 
     // Mail programs wrap the long line, and no part of an owner contains a space.
     let content: String = content.split_whitespace().collect();
-    let content = content.strip_prefix(FLAG).unwrap_or(&content);
-    let content = content.trim_start_matches('=');
+    let content = content.trim_prefix(FLAG).trim_start_matches('=');
 
     if content.is_empty() {
         bail!("the file names no owner; ask that member for its owner.txt again");

@@ -6,6 +6,8 @@ pub mod import;
 mod parameters;
 mod permissions;
 mod template;
+#[cfg(test)]
+mod tests;
 mod verify;
 
 use std::{
@@ -237,18 +239,11 @@ pub struct MakeArgs {
         value_name = "UNPROTECTED_TRANSACTIONS"
     )]
     allow_unprotected_transactions: bool,
-    /// Keep the full seal veto after validators exit, and store blocks uncompressed. Recovery is slower, and releases from 0.2 on can
-    /// run the chain.
+    /// Keep the full seal veto after validators exit. Recovery is slower.
     #[arg(long)]
     no_exit_veto: bool,
-    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee, `none` is EIP-1559 without a bound. With
-    /// --no-exit-veto the default is `none`.
-    #[arg(
-        long,
-        value_name = "MULTIPLE",
-        default_value = "1",
-        default_value_if("no_exit_veto", "true", "none")
-    )]
+    /// Highest base fee, as a multiple of the floor: 1 is a fixed fee, `none` is EIP-1559 without a bound.
+    #[arg(long, value_name = "MULTIPLE", default_value = "1")]
     max_base_fee_multiple: MaxBaseFeeMultiple,
     /// Block gas limit. By default what a round has time to execute: 17 Mgas/s for 1.2 s.
     #[arg(long, default_value_t = DEFAULT_GAS_LIMIT, value_name = "GAS", value_parser = user_file::value::number)]
@@ -682,12 +677,12 @@ fn make(args: &MakeArgs) -> anyhow::Result<()> {
         "maxLogBytes": DEFAULT_MAX_LOG_BYTES,
         "maxBaseFeeMultiple": args.max_base_fee_multiple.0,
         "minTermBlocks": DEFAULT_MIN_TERM_BLOCKS,
+        "compactStorage": true,
+        "oldestRelease": axolotl_common::OldestRelease::NEWEST,
         "unprotectedTransactions": args.allow_unprotected_transactions || args.alloc.should_fund_dev_accounts,
     });
     if !args.no_exit_veto {
         axolotl["timing"] = json!({ "exitVetoMs": DEFAULT_EXIT_VETO_MS });
-        axolotl["compactStorage"] = true.into();
-        axolotl["oldestRelease"] = json!(axolotl_common::OldestRelease::NEWEST);
     }
     if let Some(key) = args.authority_key {
         axolotl["authorityKey"] = json!(key);

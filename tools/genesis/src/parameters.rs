@@ -49,7 +49,6 @@ fn parse_size(text: &str) -> Result<u64, &'static str> {
 #[derive(Clone, Debug)]
 pub(super) struct GenesisFieldOverride {
     pub(super) flag: &'static str,
-    /// Path of the field.
     pub(super) field_path: &'static str,
     pub(super) value: Value,
 }
@@ -71,8 +70,8 @@ impl GenesisFieldOverride {
     }
 }
 
-/// Sets the field at a dotted path. A value of `null` removes the field, because earlier releases
-/// refuse fields that they do not know.
+/// Sets the field at a dotted path. A value of `null` removes the field, so that the genesis has
+/// one spelling, and so one hash, for a rule that is off.
 pub(super) fn set(document: &mut Value, field: &str, value: Value) {
     let mut names = field.split('.');
     let name = names.next_back().unwrap_or(field);

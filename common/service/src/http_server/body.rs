@@ -74,10 +74,7 @@ impl PartialBody {
 pub enum BodyError {
     /// The body is larger than allowed, or announces that it is.
     #[error("body too large: at most {max_bytes} bytes")]
-    TooLarge {
-        /// Largest size allowed.
-        max_bytes: usize,
-    },
+    TooLarge { max_bytes: usize },
     /// The deadline passed before the body was complete.
     #[error("the body did not arrive in time")]
     Late,

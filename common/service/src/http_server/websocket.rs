@@ -125,7 +125,6 @@ pub enum WebSocketInput {
     Message(BudgetedBody),
     /// A ping, whose payload the pong repeats.
     Ping(Bytes),
-    /// A pong.
     Pong,
     /// The client closes the connection.
     Close,
@@ -365,11 +364,9 @@ pub fn text_head(length: usize) -> Vec<u8> {
 /// The position of a fragment in a text message whose length is not known in advance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TextFragmentPosition {
-    /// The first fragment.
     First,
     /// A fragment between the first and the last.
     Next,
-    /// The last fragment.
     Last,
 }
 

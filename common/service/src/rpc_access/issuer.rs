@@ -38,7 +38,7 @@ const MAX_CLOCK_LEAD_S: f64 = 60.0;
 /// The most characters of a subject that are logged. This is the limit of OpenID Connect.
 const MAX_SUBJECT_CHARS: usize = 255;
 /// Accepted tokens are logged at most once in this period for each pair of subject and address.
-const USE_LOG_PERIOD: Duration = Duration::from_secs(3_600);
+const USE_LOG_PERIOD: Duration = Duration::from_hours(1);
 /// The most accepted tokens that are logged in one [`USE_LOG_PERIOD`].
 const MAX_USE_LOG_LINES: usize = 10_000;
 

@@ -124,7 +124,6 @@ impl AllowedMethods {
 /// list may be meant for a later release.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownMethod {
-    /// The entry.
     pub name: String,
     /// The entry's line in a token file, counted from 1.
     pub line_number: Option<usize>,

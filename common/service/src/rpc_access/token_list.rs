@@ -71,7 +71,6 @@ pub enum TokenFileFault {
     Line {
         /// The line's number, counted from 1.
         line: usize,
-        /// Cause.
         fault: TokenLineFault,
     },
 }

@@ -26,7 +26,7 @@ const CONTAINER_NETWORK_SETTINGS: [&str; 4] =
 /// Where the settings of a chain are read from. The default origin yields no settings.
 #[derive(Clone, Default)]
 pub struct SettingsOrigin {
-    /// The launcher's file. A launcher of an earlier release writes none.
+    /// The launcher's file, which need not exist.
     launcher_plan_file: Option<PathBuf>,
     /// The registry's own sources.
     registry_setting_sources: Arc<SettingSources>,

@@ -91,7 +91,7 @@ impl Ledger {
         Ok(match method {
             "axolotl_status" => json!({
                 "peer_id": "any", "chain_id": self.chain_id, "genesis_hash": Hash([1; 32]), "height": HEAD, "epoch": 0,
-                "syncing": false, "origin": first, "oldest_block": first + 1,
+                "syncing": false, "ready": true, "origin": first, "oldest_block": first + 1,
             }),
             "eth_chainId" => hex(self.chain_id),
             "eth_blockNumber" => hex(HEAD),

@@ -28,7 +28,7 @@ use super::{
 };
 
 /// The time between commits of the copy, which is the most work that an interruption loses.
-const COMMIT_INTERVAL: Duration = Duration::from_secs(60);
+const COMMIT_INTERVAL: Duration = Duration::from_mins(1);
 
 /// A group of blocks is complete once it has this many blocks or transactions. The receipts of a
 /// group are fetched together, and its blocks stay in memory until then.

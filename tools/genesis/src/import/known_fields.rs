@@ -72,7 +72,7 @@ fn is_listed(list: &str, name: &str) -> bool {
 
 fn is_fork(key: &str) -> bool {
     if let Some(below) = key.strip_prefix(".params.forks.") {
-        let fork = below.strip_suffix(".block").unwrap_or(below);
+        let fork = below.trim_suffix(".block");
         return is_listed(FORKS, fork) || is_listed(EDGE_FORKS, fork);
     }
     let Some(name) = key.strip_prefix(".config.") else {

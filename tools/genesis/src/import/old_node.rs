@@ -36,7 +36,7 @@ use super::{
 };
 
 /// How long a request is retried: enough for a node to restart, and for a rate limit per minute.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
+const RETRY_TIMEOUT: Duration = Duration::from_mins(5);
 /// How long the first call is retried. Its failure more likely means a wrong URL than an outage.
 const FIRST_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
 /// A retry is announced to the user if its delay is at least this long.
