@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+use std::assert_matches;
+
 use axolotl_common::{
     CommitCertificate, Epoch, Hash, Height, PublicKey, Round, Signature, VoteKind,
     ids::{MAX_HEIGHT, MAX_ROUND},
@@ -230,14 +232,14 @@ fn decoding_rejects_out_of_bounds_malformed_and_unknown_version_input() {
     longer.push(0);
     let mut other_version = good.clone();
     other_version[0] = 2;
-    assert!(matches!(
+    assert_matches!(
         Message::decode(&longer, LIMIT),
         Err(DecodeError::Malformed { .. })
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         Message::decode(&good[..good.len() - 1], LIMIT),
         Err(DecodeError::Malformed { .. })
-    ));
+    );
     for bytes in [&other_version[..], &[]] {
         assert_eq!(
             Message::decode(bytes, LIMIT),
@@ -248,18 +250,18 @@ fn decoding_rejects_out_of_bounds_malformed_and_unknown_version_input() {
     let newer = [&other_version[..], &good, &garbage, &[]].map(Message::is_of_newer_release);
     assert_eq!(newer, [true, false, false, false]);
     let long = vec![1; LIMIT + MAX_MESSAGE_OVERHEAD + 1];
-    assert!(matches!(
+    assert_matches!(
         Message::decode(&long, LIMIT),
         Err(DecodeError::TooLong { .. })
-    ));
+    );
     // A length that no message has, in the field of the block's length.
     let mut hostile = message(block(0)).encode();
     let at = hostile.len() - 4;
     hostile[at..].copy_from_slice(&u32::MAX.to_le_bytes());
-    assert!(matches!(
+    assert_matches!(
         Message::decode(&hostile, LIMIT),
         Err(DecodeError::Malformed { .. })
-    ));
+    );
 }
 
 prop_compose! {
@@ -318,7 +320,7 @@ proptest! {
 }
 
 #[test]
-fn a_heartbeat_matches_its_golden_bytes_and_earlier_releases_ignore_it() {
+fn a_heartbeat_matches_its_golden_bytes_and_is_no_consensus_message() {
     let mut signed = SignedHeartbeat {
         heartbeat: PeerHeartbeat {
             epoch: Epoch(3),

@@ -355,10 +355,9 @@ const PACKAGES: [(&str, &[&str]); 47] = [
     ("tests/support/ledger", &["common", "ledger"]),
 ];
 
-/// What the tests of a package may use beyond that: the pool is tried with a real chain, and the registry as it is
-/// assembled. The tests of any package may use those in `tests/support`.
-const TESTED_WITH: [(&str, &str); 5] = [
-    ("node/txpool", "chain"),
+/// What the tests of a package may use beyond that: the registry is tried as it is assembled. The tests of any package
+/// may use those in `tests/support`.
+const TESTED_WITH: [(&str, &str); 4] = [
     ("registry", "registry-server"),
     ("registry", "tools"),
     ("registry", "registry-docker"),

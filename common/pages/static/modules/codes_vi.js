@@ -34,6 +34,8 @@ export const codes = {
   backup_lagging: "sao lưu liên tục chưa theo kịp chuỗi hoặc đang gặp lỗi (trễ {lag_seconds} giây); hãy chạy axolotl status để xem nguyên nhân",
   signer_limited: "bộ ký từ chối thông điệp dài, nên có thể không ký được lần phục hồi; hãy chạy axolotl params set short-signatures=on",
   release_differs: "các nút không chạy bản phát hành đã khai báo; hãy chạy axolotl status để xem nguyên nhân",
+  release_too_old: "bản phát hành quá cũ; hãy nâng cấp nút lên 0.7 trở lên, hoặc thay nút",
+  oldest_release_not_raised: "chuỗi vẫn theo các quy tắc cũ; hãy chạy axolotl params set oldest-release=0.7",
   stale_settings: "{nodes} đang chạy với cấu hình cũ; hãy khởi động lại lần lượt từng nút",
   margin_used_up: "thêm một sự cố nữa là chuỗi dừng: {voting} trên {validators} validator đang bỏ phiếu", seats_missing: "chỉ {voting} trên {target} ghế có validator đang bỏ phiếu",
   open_registration: "đăng ký đang mở: ai đến được cổng này cũng vào được; hãy đặt REGISTRATION=token", shut_down: "đã tắt: không khởi động gì cho đến khi registry chạy lại",

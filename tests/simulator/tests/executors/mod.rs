@@ -136,8 +136,8 @@ fn lost_quorums_recover_when_validators_execute_at_different_speeds() {
 
 #[test]
 fn a_heavy_block_is_either_decided_or_dropped_without_stalling_the_chain() {
-    let beside = |old: &[usize], are_decided| Heavy {
-        old: old.iter().copied().collect(),
+    let beside = |unaware: &[usize], are_decided| Heavy {
+        unaware: unaware.iter().copied().collect(),
         ..Heavy::new(2_000, are_decided)
     };
     for (n, heavy) in [
@@ -168,7 +168,7 @@ fn a_heavy_block_is_either_decided_or_dropped_without_stalling_the_chain() {
 fn with_heavy(mut setup: Setup) -> Setup {
     let seed = usize::try_from(setup.seed).unwrap();
     setup.plan.heavy.cost = [100_000, 700_000, 2 * SECOND, 5 * SECOND, 20 * SECOND][seed % 5];
-    setup.plan.heavy.old = (0..setup.n).rev().take(seed % 3).collect();
+    setup.plan.heavy.unaware = (0..setup.n).rev().take(seed % 3).collect();
     setup
 }
 

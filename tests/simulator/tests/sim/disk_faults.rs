@@ -23,8 +23,8 @@ pub(crate) enum DiskFault {
     Node(usize, Damage),
     /// While all nodes are down, the invariants learn what is left.
     Survey,
-    /// A node runs a release that ignores the registry's certificates.
-    OldRelease(usize),
+    /// A node ignores the registry's certificates, as an old program does that a machine snapshot brings back.
+    IgnoresProofs(usize),
     /// The registry restarts, and its store has lost every write since it was copied.
     RewindStore,
     /// The same, with its whole machine, so that nothing there shows the loss.
@@ -121,13 +121,13 @@ pub(crate) fn old_copies(seed: u64) -> Setup {
     });
     let mut events = vec![(at, Fault::Loss(LossFault::Lose(lost)))];
     // A quorum of such nodes would continue without asking anybody.
-    let is_old_release = 3 * old.len() <= 2 * n && rng.random_bool(0.5);
+    let ignores_proofs = 3 * old.len() <= 2 * n && rng.random_bool(0.5);
     for node in old
         .iter()
         .copied()
         .chain((n..2 * n).filter(|_| has_no_witness))
     {
-        events.extend(is_old_release.then_some((0, Fault::Disk(DiskFault::OldRelease(node)))));
+        events.extend(ignores_proofs.then_some((0, Fault::Disk(DiskFault::IgnoresProofs(node)))));
         events.push((2 * SECOND, Fault::Snapshot(node)));
         events.push((at, Fault::Disk(DiskFault::Node(node, Damage::OldCopy))));
         events.push((at + SECOND, Fault::Restart(node)));

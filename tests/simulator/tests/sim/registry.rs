@@ -113,7 +113,6 @@ pub(crate) struct Link {
     pub(crate) wanted_ends: Vec<Epoch>,
 }
 
-/// A process.
 #[derive(Debug)]
 pub(crate) struct Process {
     pub(crate) core: RegistryCore,

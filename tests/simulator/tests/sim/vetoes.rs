@@ -24,7 +24,7 @@ const QUIET: Micros = 35 * SECOND;
 
 type Events = Vec<(Micros, Fault)>;
 
-/// When a chain makes blocks. The default is a chain of an earlier release, with work.
+/// When a chain makes blocks. The default is a busy chain without the exit veto.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pacing {
     pub(crate) timing: ConsensusTiming,

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use crate::ports::free_port;
 
 const MEMBERS: usize = 3;
-const START: Duration = Duration::from_secs(120);
+const START: Duration = Duration::from_mins(2);
 
 /// The members, which are killed when this is dropped.
 pub struct EtcdCluster {

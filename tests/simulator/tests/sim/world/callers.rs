@@ -4,10 +4,11 @@
 use std::{collections::BTreeMap, sync::LazyLock, time::Duration};
 
 use axolotl_common::{
-    Height, KeyPair, NodeId, ProcessId, PublicKey, SupportedVersions, VolumeId,
+    Epoch, Height, KeyPair, NodeId, ProcessId, PublicKey, SupportedVersions, VolumeId,
+    ids::MAX_HEIGHT,
     registry_api::{
-        ControlAnswer, Heartbeat, Notice, RecoveryAnswer, RegisterRequest, Role, RuntimeInfo,
-        VoteReport,
+        CommitReport, ControlAnswer, Heartbeat, Notice, RecoveryAnswer, RegisterRequest, Role,
+        RuntimeInfo, StateHistoryReport, VoteReport,
     },
     tokens::TokenId,
 };
@@ -41,6 +42,9 @@ fn with_stranger(mut peers: Vec<PublicKey>) -> Vec<PublicKey> {
     }
     peers
 }
+
+/// Simulated nodes have no txpool, so the registry must never keep a departing node for its pool.
+const ALL_POOLS_COPIED: Epoch = Epoch(MAX_HEIGHT);
 
 impl World {
     pub(super) fn hears(&self, slot: usize, node: usize) -> bool {
@@ -265,7 +269,7 @@ impl World {
             core.nodes().heartbeat(at, signed, beat)
         })?;
         if let Some(Ok(health)) = &taken
-            && !self.damage.old_releases.contains(&node)
+            && !self.damage.ignoring_proofs.contains(&node)
         {
             if let Some(link) = self.process(which).and_then(|p| p.links.get_mut(&node)) {
                 link.wanted_ends
@@ -377,12 +381,12 @@ impl World {
             block_damage: None,
             recently_ended_halt: None,
             epoch_end_certificates: Vec::new(),
-            configured_oldest_block: None,
+            configured_oldest_block: self.origin.first_block(),
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expires_unix_s: None,
             pending_governance_proposal: None,
-            txpools_copied_up_to_epoch: None,
-            state_history: None,
+            txpools_copied_up_to_epoch: ALL_POOLS_COPIED,
+            state_history: StateHistoryReport::default(),
             is_data_directory_lost: false,
             is_archive_node: false,
             params: None,
@@ -393,7 +397,7 @@ impl World {
             catch_up_progress: None,
             resource_usage: None,
             last_commit_age_ms: None,
-            commit_stats: None,
+            commit_stats: CommitReport::default(),
             is_voting: false,
             unfit_to_vote_reason: None,
             sealed_epoch: None,
@@ -451,12 +455,12 @@ impl World {
             block_damage: None,
             recently_ended_halt: None,
             epoch_end_certificates: Vec::new(),
-            configured_oldest_block: floor,
+            configured_oldest_block: floor.unwrap_or(of_node.disk.chain.oldest),
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expires_unix_s: None,
             pending_governance_proposal: self.proposal_report(node),
-            txpools_copied_up_to_epoch: None,
-            state_history: None,
+            txpools_copied_up_to_epoch: ALL_POOLS_COPIED,
+            state_history: StateHistoryReport::default(),
             is_data_directory_lost: self.machine.vanished.get(&node) == Some(&true),
             is_archive_node: false,
             params: None,
@@ -471,7 +475,7 @@ impl World {
                 self.resources(node)
             },
             last_commit_age_ms: None,
-            commit_stats: None,
+            commit_stats: CommitReport::default(),
             is_voting: is_member && sealed < Some(set.epoch()) && !of_node.is_unfit(),
             unfit_to_vote_reason: unfit.map(|why| Notice::new(why.code(), why)),
             sealed_epoch: sealed,

@@ -18,8 +18,8 @@ use crate::sim::{
 #[derive(Debug, Default)]
 pub(super) struct Harm {
     has_happened: bool,
-    /// Nodes of a release that ignores the registry's certificates.
-    pub(super) old_releases: BTreeSet<usize>,
+    /// Nodes that ignore the registry's certificates.
+    pub(super) ignoring_proofs: BTreeSet<usize>,
     /// The registry's store has lost writes, and no operator has let it take over.
     is_store_behind: bool,
 }
@@ -38,7 +38,7 @@ impl World {
                 let left = self.traces();
                 self.invariants.erased(&left);
             }
-            DiskFault::OldRelease(node) => drop(self.damage.old_releases.insert(node)),
+            DiskFault::IgnoresProofs(node) => drop(self.damage.ignoring_proofs.insert(node)),
             DiskFault::OldStore => {
                 self.stores[0].stored = self.stores[1].stored.clone();
                 self.start_registry(0, 0)?;

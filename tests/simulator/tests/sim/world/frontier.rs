@@ -38,7 +38,7 @@ pub(super) struct Witnessed {
 impl World {
     /// Gives a starting node the registry's answer to its registration, or to its question after a refusal.
     pub(super) fn ask_clearance(&mut self, node: usize) {
-        let asks = self.hears(0, node) && !self.damage.old_releases.contains(&node);
+        let asks = self.hears(0, node) && !self.damage.ignoring_proofs.contains(&node);
         let Some(process) = self.registries[0].as_ref().filter(|_| asks) else {
             return;
         };
@@ -101,7 +101,7 @@ impl World {
 
     /// Lets a running node ask for the frontier, after a refused registration or heartbeat.
     pub(super) fn after_refusal(&mut self, which: Reply, node: usize) -> Result<(), Violation> {
-        if self.damage.old_releases.contains(&node) {
+        if self.damage.ignoring_proofs.contains(&node) {
             return Ok(());
         }
         let Some(answer) = self.ask_frontier(which, node, None) else {

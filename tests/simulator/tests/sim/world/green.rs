@@ -39,7 +39,6 @@ impl World {
             !status
                 .health_conditions
                 .iter()
-                .flatten()
                 .any(|one| one.fails(StatusCheckStrictness::Strict))
         });
         let Some(fault) = green.and_then(|status| self.hidden_fault(&status)) else {

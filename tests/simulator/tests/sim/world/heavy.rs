@@ -13,8 +13,8 @@ use crate::sim::{faults::Plan, invariants::Violation, net::Micros, random_setup}
 pub(crate) struct Heavy {
     /// Execution time of each; zero: there are none.
     pub(crate) cost: Micros,
-    /// Nodes of release 0.4, which know no heavy rounds.
-    pub(crate) old: BTreeSet<usize>,
+    /// Nodes that neither send nor receive announcements of heavy blocks, as if all were lost.
+    pub(crate) unaware: BTreeSet<usize>,
     /// A node that announces a heavy block whenever it leads, and has executed it in advance.
     pub(crate) greedy: Option<usize>,
     /// Whether heavy blocks must be decided, or must not; `None` where faults leave that open.
@@ -55,7 +55,7 @@ impl World {
     ) -> (Micros, Micros) {
         let heavy = self.setup.plan.heavy.clone();
         let is_greedy = heavy.greedy == Some(from) && round == Round(0);
-        if heavy.cost == 0 || heavy.old.contains(&from) || !(is_allowed || is_greedy) {
+        if heavy.cost == 0 || heavy.unaware.contains(&from) || !(is_allowed || is_greedy) {
             return (0, 0);
         }
         self.count("heavy announced");
@@ -67,7 +67,7 @@ impl World {
                 height,
             },
         );
-        for to in (0..self.nodes.len()).filter(|to| *to != from && !heavy.old.contains(to)) {
+        for to in (0..self.nodes.len()).filter(|to| *to != from && !heavy.unaware.contains(to)) {
             for copy in self.net.route(&mut self.rng, from, to) {
                 self.after(copy.delay, Event::Heavy { from, to, height });
             }
@@ -108,7 +108,7 @@ impl World {
         let what = format!("heavy blocks at {heights:?}");
         if heights.is_empty() == are_decided {
             self.broken("heavy blocks", what)
-        } else if heights.windows(2).any(|pair| pair[1] - pair[0] < 3) {
+        } else if heights.array_windows().any(|[a, b]| b - a < 3) {
             self.broken("heavy share", what)
         } else {
             Ok(())

@@ -139,7 +139,7 @@ impl World {
     }
 
     fn check_full_disks_named(&self, status: &StatusResponse) -> Result<(), Violation> {
-        let mut conditions = status.health_conditions.iter().flatten();
+        let mut conditions = status.health_conditions.iter();
         let is_alerted = conditions.any(|condition| condition.code == "disk_nearly_full");
 
         let mut failing = self.members.failing_since.iter();

@@ -146,7 +146,7 @@ impl World {
         {
             return self.broken(
                 "form",
-                "a record that earlier releases cannot verify is final".to_owned(),
+                "a record in the short form is final before its adoption".to_owned(),
             );
         }
         let holders = signed.approvals.len();
