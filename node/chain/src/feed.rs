@@ -46,16 +46,16 @@ impl BlockResults {
     }
 
     /// Reads the results that follow a frame. The list is empty for the blocks that open the
-    /// stream. Returns `None` if the sender runs a release that does not send results.
+    /// stream.
     ///
     /// # Errors
     /// If the stream fails, or its contents are malformed.
-    pub fn read(stream: &mut dyn Read) -> io::Result<Option<Vec<Self>>> {
+    pub fn read(stream: &mut dyn Read) -> io::Result<Vec<Self>> {
         let record = read_record(stream)?.ok_or(io::ErrorKind::UnexpectedEof)?;
-        let Some(encoded) = record.strip_prefix(&[RESULTS_TAG]) else {
-            return Ok(None);
-        };
-        borsh::from_slice(encoded).map(Some)
+        let encoded = record
+            .strip_prefix(&[RESULTS_TAG])
+            .ok_or(io::ErrorKind::InvalidData)?;
+        borsh::from_slice(encoded)
     }
 }
 
@@ -234,5 +234,20 @@ impl BlockFeed {
             frame_results.push(results);
         }
         Ok(frame_results)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_frame_in_place_of_results_is_malformed() {
+        let frame = BlockFeedFrame {
+            is_sender_at_head: true,
+            blocks: Vec::new(),
+        };
+        let error = BlockResults::read(&mut &frame.encode()[..]).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::InvalidData);
     }
 }

@@ -82,7 +82,6 @@ mod epochs;
 mod error;
 mod feed;
 mod follow;
-mod format;
 mod history;
 mod indexes;
 mod layers;

@@ -37,7 +37,6 @@ use super::{
     checkpoint::Checkpointer,
     epochs::Tip,
     error::{FatalFault, ReplayFault, UnusableStore},
-    format::enable_compact_formats_if_allowed,
     layers::{LayeredState, StateAtHeight},
     metrics::ChainMetrics,
     oldest,
@@ -300,7 +299,6 @@ fn open_with_store(
         cores: Cores::available(),
         block_cache: Mutex::new(BlockCache::new(options.block_cache_bytes)),
         params_at_block_cache: Mutex::default(),
-        oldest_release_cache: Mutex::default(),
         served_checkpoints: Mutex::default(),
         oldest_block_lock: Mutex::default(),
         checkpointer: Mutex::new(Checkpointer::new(checkpoint_height.0)),
@@ -318,7 +316,6 @@ fn open_with_store(
         genesis_block: Arc::new(genesis_block(spec)),
     };
 
-    enable_compact_formats_if_allowed(&shared)?;
     if lacks_state {
         tracing::info!("no local state yet; joining by state sync");
     } else {
@@ -496,7 +493,6 @@ fn replay(
         // A block must be on disk before it becomes the visible head. A replayed block already is,
         // because the log was synced when it was opened.
         activate_stored_records_and_set_head(shared)?;
-        enable_compact_formats_if_allowed(shared)?;
 
         // Write checkpoints on the way, to bound the memory of a long replay.
         let overlay = shared.layered_state.active_size();

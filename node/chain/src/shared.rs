@@ -35,7 +35,6 @@ use super::{
     epochs::Tip,
     error::RepairFault,
     follow::begins_epoch,
-    format::enable_compact_formats_if_allowed,
     layers::{LayeredState, StateAtHeight},
     open::{STATE_FILE, decode_stored_block},
     priority::at_low_priority,
@@ -69,8 +68,6 @@ pub(super) struct SharedChainState {
     pub(super) block_cache: Mutex<BlockCache>,
     /// A block hash, and the parameters in that block's state. Every transaction needs them.
     pub(super) params_at_block_cache: Mutex<Option<(B256, ParamsSchedule)>>,
-    /// The oldest release that may run the chain, as last read from its parameters.
-    pub(super) oldest_release_cache: Mutex<Option<crate::format::OldestReleaseOfEpoch>>,
     /// The checkpoints that other nodes are copying by state sync.
     pub(super) served_checkpoints: Mutex<ServedCheckpoints>,
     /// Held while the lowest height with a block changes: by state sync, backfill or pruning.
@@ -294,7 +291,6 @@ impl SharedChainState {
         });
 
         self.discard_replaced_state()?;
-        enable_compact_formats_if_allowed(self)?;
         self.checkpoints().start_if_due()
     }
 

@@ -70,7 +70,6 @@ fn main() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state.redb");
     let store = StateStore::open(&path, CACHE_BYTES, StateHistoryRetention::All).unwrap();
-    store.begin_short_index();
     println!(
         "| Entries | bytes written for each | CPU for each | lookup | of a missing hash | file |"
     );

@@ -19,7 +19,7 @@
 //! version 2 | height 8 | lengths of block, proof, receipts 4 each | the three | senders
 //! ```
 //!
-//! A log may hold such records and [compressed](BlockLog::begin_compressing) ones in any order.
+//! A record is compressed if that makes it smaller. A log may hold both forms in any order.
 
 mod compression;
 mod failures;
@@ -27,14 +27,7 @@ mod heights;
 mod marks;
 mod oldest;
 
-use std::{
-    io,
-    path::Path,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-};
+use std::{io, path::Path, sync::Arc};
 
 use alloy_consensus::Header;
 use alloy_primitives::Address;
@@ -376,6 +369,32 @@ pub struct BlockToAppend<'a> {
     pub senders: &'a [Address],
 }
 
+impl BlockToAppend<'_> {
+    /// Returns the block's uncompressed record.
+    fn encode(&self) -> Vec<u8> {
+        let proof = borsh::to_vec(self.proof).expect("writing to a Vec does not fail");
+        let receipts = self.receipts.map(encode_receipts);
+
+        let mut prefix = [0; PREFIX_BYTES];
+        prefix[0] = VERSION;
+        prefix[1..9].copy_from_slice(&self.height.0.to_le_bytes());
+        prefix[9..13].copy_from_slice(&(self.encoded_block.len() as u32).to_le_bytes());
+        prefix[13..17].copy_from_slice(&(proof.len() as u32).to_le_bytes());
+        let receipts_len = receipts.as_ref().map_or(NO_RECEIPTS, |r| r.len() as u32);
+        prefix[17..21].copy_from_slice(&receipts_len.to_le_bytes());
+
+        let receipts = receipts.unwrap_or_default();
+        let mut parts: Vec<&[u8]> = vec![&prefix, self.encoded_block, &proof, &receipts];
+        parts.extend(self.senders.iter().map(|sender| sender.as_slice()));
+        parts.concat()
+    }
+}
+
+/// Returns the form in which a record is appended.
+fn stored_form(record: Vec<u8>) -> Vec<u8> {
+    compression::compress(&record).unwrap_or(record)
+}
+
 /// Findings of opening the block log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BlockLogOpenReport {
@@ -401,7 +420,6 @@ pub struct BlockLog {
     index: HeightIndex,
     oldest_height: OldestBlockHeight,
     missing_data_marks: MissingDataMarks,
-    is_compression_enabled: AtomicBool,
 }
 
 impl BlockLog {
@@ -540,28 +558,7 @@ impl BlockLog {
             log: Mutex::new(log),
             index,
             oldest_height: oldest,
-            is_compression_enabled: AtomicBool::new(false),
         })
-    }
-
-    /// Compresses the records that are appended from this call on, until the log is closed.
-    /// Releases up to 0.5 cannot read compressed records.
-    pub fn begin_compressing(&self) {
-        self.is_compression_enabled.store(true, Ordering::Release);
-    }
-
-    /// Returns whether new records are compressed.
-    pub fn compresses(&self) -> bool {
-        self.is_compression_enabled.load(Ordering::Acquire)
-    }
-
-    /// Returns the form in which a record is appended.
-    fn stored_form(&self, record: Vec<u8>) -> Vec<u8> {
-        if self.compresses() {
-            compression::compress(&record).unwrap_or(record)
-        } else {
-            record
-        }
     }
 
     /// Returns the marks that say which certificates are unverified and which receipts are missing.
@@ -679,7 +676,7 @@ impl BlockLog {
                 continue;
             }
 
-            let stored = self.stored_form(block.payload);
+            let stored = stored_form(block.payload);
             let mut log = self.log.lock();
             // Do not copy a record that a later one of the same height has replaced.
             if self.index.get(block.height)? == Some(position) {
@@ -733,27 +730,17 @@ impl BlockLog {
     /// # Errors
     /// Every error is final: the process must end.
     pub fn append(&self, new: &BlockToAppend<'_>) -> Result<(), RecordLogError> {
-        let proof = borsh::to_vec(new.proof).expect("writing to a Vec does not fail");
-        let receipts = new.receipts.map(encode_receipts);
+        self.append_stored(new, &stored_form(new.encode()))
+    }
 
-        let mut prefix = [0; PREFIX_BYTES];
-        prefix[0] = VERSION;
-        prefix[1..9].copy_from_slice(&new.height.0.to_le_bytes());
-        prefix[9..13].copy_from_slice(&(new.encoded_block.len() as u32).to_le_bytes());
-        prefix[13..17].copy_from_slice(&(proof.len() as u32).to_le_bytes());
-        let receipts_len = receipts.as_ref().map_or(NO_RECEIPTS, |r| r.len() as u32);
-        prefix[17..21].copy_from_slice(&receipts_len.to_le_bytes());
-
-        let receipts = receipts.unwrap_or_default();
-        let mut parts: Vec<&[u8]> = vec![&prefix, new.encoded_block, &proof, &receipts];
-        parts.extend(new.senders.iter().map(|sender| sender.as_slice()));
-        let stored = self.stored_form(parts.concat());
+    /// Appends `stored`, which is the record of `new` in either form.
+    fn append_stored(&self, new: &BlockToAppend<'_>, stored: &[u8]) -> Result<(), RecordLogError> {
         let encoded_failures = new.receipts.and_then(axolotl_ledger::failures::encode);
 
         // Hold the lock until the index has the record. Otherwise a checkpoint could begin right
         // after a record that is not indexed yet.
         let mut log = self.log.lock();
-        let position = log.append(&[&stored])?;
+        let position = log.append(&[stored])?;
         failures::append(&mut log, new.height, encoded_failures.as_deref())?;
         Ok(self.index.set(new.height, position)?)
     }

@@ -22,7 +22,6 @@ use axolotl_ledger::{
 use crate::{
     ConsensusLog, DataDir,
     block_log::{BLOCK_LOG_OPTIONS, BlockLog, BlockToAppend},
-    data_dir::note_oldest_release,
     state_store::{
         HistoricalState, PendingChanges, ReverseDiff, ScrubCursor, StateHistoryRetention,
         StateStore, StateStoreError, tests as state,
@@ -46,7 +45,7 @@ fn without_receipts() -> BlockRanges {
     BlockRanges::of(Height(5), Height(7))
 }
 
-/// Makes the files of a node that ran for some blocks and was stopped; the later blocks are compressed. Returns the end of the
+/// Makes the files of a node that ran for some blocks and was stopped. Returns the end of the
 /// block log.
 fn fill(dir: &Path) -> u64 {
     let mut data = DataDir::open(dir).unwrap();
@@ -73,10 +72,6 @@ fn fill(dir: &Path) -> u64 {
     )
     .unwrap();
     for height in 1..=HEIGHTS {
-        if height > HEIGHTS / 2 {
-            note_oldest_release(dir, axolotl_common::OldestRelease::V0_6).unwrap();
-            blocks.begin_compressing();
-        }
         let vote = [height as u8; 90];
         votes.append(Epoch(0), Height(height), &vote).unwrap();
         votes.sync().unwrap();
@@ -128,9 +123,11 @@ fn fill_state(path: &Path) -> StateStore {
         timestamp_secs: 1,
         overwritten_values: pending.diff.inverse(&MemoryState::default()).unwrap(),
     }));
-    pending.transaction_positions.insert(B256::ZERO, (1, 0));
+    // This position does not fit into the short index.
+    pending
+        .transaction_positions
+        .insert(B256::ZERO, (1, 1 << 16));
     store.commit(&pending, &state::checkpoint(1)).unwrap();
-    store.begin_short_index();
     let mut later = PendingChanges::default();
     later.transaction_positions.insert(SHORTENED, (1, 1));
     store.add_index(&later).unwrap();

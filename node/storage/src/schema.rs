@@ -11,8 +11,8 @@
 //! | `storage_history` | keccak(address), keccak(slot), height | the value before that block, as in `storage` |
 //! | `changes` | height | what the block changed: [`ChangedKeys`](super::state_store::ChangedKeys) |
 //! | `logs` | [`LogSearchTerm`](super::state_store::LogSearchTerm), height | the heights, from that block on, of the blocks with matching logs |
-//! | `transactions` | hash | height, index |
-//! | `transactions_short` | prefix of the hash, height, index | nothing; takes the new entries of `transactions` in the compact format |
+//! | `transactions` | hash | height, index; takes new entries only if they do not fit into `transactions_short` |
+//! | `transactions_short` | prefix of the hash, height, index | nothing |
 //! | `addresses` | [`AddressKey`](super::state_store::AddressKey) | nothing; the table is there only while the node keeps it |
 //! | `blocks` | hash | height |
 //! | `epochs` | height | a block that carries the record of an epoch, or was adopted by one |
@@ -40,20 +40,11 @@ use axolotl_ledger::{Account, StateError};
 use borsh::{BorshDeserialize, BorshSerialize};
 use redb::TableDefinition;
 
-/// Version of this schema.
-pub(super) const SCHEMA_VERSION: u32 = 9;
-/// The old version that is converted when a store is opened. It has only the last level of each
-/// index by hash.
-pub(super) const CONVERTED_VERSION: u32 = 8;
-
-/// The version of a store whose state or history has entries outside the last level. Release 0.4
-/// would overlook those entries, so this version makes it rebuild the store. It can still open a
-/// smaller store, which has no such entries.
-pub(super) const LEVELED_VERSION: u32 = 10;
-
-/// The version of a store with `transactions_short`, which release 0.5 would overlook. It may have
-/// levels too.
-pub(super) const COMPACT_VERSION: u32 = 11;
+/// The version that every checkpoint is written with.
+pub(super) const SCHEMA_VERSION: u32 = 11;
+/// The oldest version that is read. Version 9 has its state and history in the last level alone,
+/// and versions 9 and 10 lack `transactions_short`.
+pub(super) const OLDEST_SCHEMA_VERSION: u32 = 9;
 
 /// The number of tables, or levels, that make up a map whose keys are hashes.
 pub(super) const LEVELS: usize = 5;
@@ -138,7 +129,7 @@ pub enum CheckpointFault {
     #[error("checkpoint: {0}")]
     Undecodable(#[from] io::Error),
     /// Another version of the program wrote the checkpoint.
-    #[error("schema version {0}, expected {CONVERTED_VERSION} to {COMPACT_VERSION}")]
+    #[error("schema version {0}, expected {OLDEST_SCHEMA_VERSION} to {SCHEMA_VERSION}")]
     Version(u32),
     /// The header cannot be decoded.
     #[error("header of the checkpoint: {0}")]
@@ -156,12 +147,8 @@ impl Checkpoint {
 
     /// Returns the bytes that the store keeps.
     pub fn encode(&self) -> Vec<u8> {
-        self.encode_as(SCHEMA_VERSION)
-    }
-
-    pub(super) fn encode_as(&self, version: u32) -> Vec<u8> {
         let stored = StoredCheckpoint {
-            version,
+            version: SCHEMA_VERSION,
             genesis_hash: Hash(self.genesis_hash.0),
             block_hash: Hash(self.block_hash.0),
             header: alloy_rlp::encode(&self.header),
@@ -180,7 +167,7 @@ impl Checkpoint {
     /// When the bytes are anything else.
     pub fn decode(bytes: &[u8]) -> Result<Self, CheckpointFault> {
         let stored = StoredCheckpoint::try_from_slice(bytes)?;
-        if !(CONVERTED_VERSION..=COMPACT_VERSION).contains(&stored.version) {
+        if !(OLDEST_SCHEMA_VERSION..=SCHEMA_VERSION).contains(&stored.version) {
             return Err(CheckpointFault::Version(stored.version));
         }
 

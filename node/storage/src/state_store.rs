@@ -23,21 +23,15 @@ pub(crate) mod tests;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
 };
 
 use alloy_primitives::B256;
 use axolotl_common::Origin;
 use axolotl_ledger::{StateDiff, StateError, Tx, state::TrieBranch};
-use redb::{Database, ReadableDatabase, ReadableTable, Value};
+use redb::{Database, ReadableDatabase, Value};
 
-use self::{
-    levels::{LevelEntryBatch, LevelWriter},
-    short_index::TxHashPrefixIndex,
-};
+use self::levels::{LevelEntryBatch, LevelWriter};
 pub use super::checked_file::{DamagedFileBlock, FoundDamage};
 use axolotl_files::hint;
 
@@ -45,10 +39,9 @@ use super::{
     DiskAccess,
     checked_file::ChecksummedFile,
     schema::{
-        ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CHECKPOINT, CODE,
-        COMPACT_VERSION, COPY, Checkpoint, EPOCHS, FIRST_STATE, LEVELED_VERSION, LOGS, META,
-        SCHEMA_VERSION, SHORT_TRANSACTIONS, STORAGE, STORAGE_BRANCHES, STORAGE_HISTORY,
-        TRANSACTIONS, encode_account, encode_slot_value, slot_key,
+        ACCOUNT_BRANCHES, ACCOUNT_HISTORY, ACCOUNTS, BLOCKS, CHANGES, CHECKPOINT, CODE, COPY,
+        Checkpoint, EPOCHS, FIRST_STATE, LOGS, META, SHORT_TRANSACTIONS, STORAGE, STORAGE_BRANCHES,
+        STORAGE_HISTORY, TRANSACTIONS, encode_account, encode_slot_value, slot_key,
     },
 };
 
@@ -276,8 +269,6 @@ pub struct StateStore {
     history_retention: StateHistoryRetention,
     /// Whether the index by address is kept.
     has_address_index: bool,
-    /// Whether new transactions are indexed by a prefix of their hashes.
-    has_hash_prefix_index: AtomicBool,
     origin: Origin,
 }
 
@@ -332,31 +323,10 @@ impl StateStore {
             database,
             history_retention: keep,
             has_address_index: false,
-            has_hash_prefix_index: AtomicBool::new(false),
             origin: Origin::ZERO,
         };
         store.create_tables().map_err(|e| store.file.to_error(e))?;
-
-        // A store that already has entries in the short index keeps using it.
-        let open_short_index = || TxHashPrefixIndex::open(&store.database.begin_read()?);
-        if open_short_index()
-            .map_err(|e| store.file.to_error(e))?
-            .is_some()
-        {
-            store.begin_short_index();
-        }
         Ok(store)
-    }
-
-    /// Indexes further transactions by a prefix of their hashes. Once it has written such entries,
-    /// the store keeps doing so, and releases up to 0.5 cannot read it.
-    pub fn begin_short_index(&self) {
-        self.has_hash_prefix_index.store(true, Ordering::Release);
-    }
-
-    /// Returns whether further transactions are indexed by a prefix of their hashes.
-    pub fn has_short_index(&self) -> bool {
-        self.has_hash_prefix_index.load(Ordering::Acquire)
     }
 
     /// Sets the height that the store reports until its first checkpoint.
@@ -388,17 +358,7 @@ impl StateStore {
         levels::create(&write, &TRANSACTIONS)?;
         levels::create(&write, &BLOCKS)?;
         write.open_table(EPOCHS)?;
-
-        // Rewrite the checkpoint with the current schema version, so that an earlier release does
-        // not use the store: it would miss the entries of the new tables.
-        let mut meta = write.open_table(META)?;
-        let stored = meta
-            .get(CHECKPOINT)?
-            .and_then(|bytes| Checkpoint::decode(bytes.value()).ok());
-        if let Some(checkpoint) = stored {
-            meta.insert(CHECKPOINT, checkpoint.encode().as_slice())?;
-        }
-        drop(meta);
+        write.open_table(META)?;
         Ok(write.commit()?)
     }
 
@@ -500,26 +460,14 @@ impl StateStore {
             self.history_retention,
             (header.number, header.timestamp),
         )?;
-        let has_short_index = self.has_short_index();
-        write_index(&mut levels, pending, has_short_index)?;
-
-        // Choose the lowest schema version that fits, so that earlier releases can still open the
-        // store where possible.
-        let version = if has_short_index {
-            COMPACT_VERSION
-        } else if levels.has_upper_state_levels {
-            LEVELED_VERSION
-        } else {
-            SCHEMA_VERSION
-        };
-
+        write_index(&mut levels, pending)?;
         if self.has_address_index {
             addresses::add(&write, pending)?;
         }
 
         let mut meta = write.open_table(META)?;
         let is_first_checkpoint = meta
-            .insert(CHECKPOINT, checkpoint.encode_as(version).as_slice())?
+            .insert(CHECKPOINT, checkpoint.encode().as_slice())?
             .is_none();
         if is_first_checkpoint {
             meta.insert(FIRST_STATE, header.number.to_be_bytes().as_slice())?;
@@ -538,11 +486,7 @@ impl StateStore {
         let add = || {
             let mut write = self.database.begin_write()?;
             write.set_quick_repair(true);
-            write_index(
-                &mut LevelWriter::new(&write, &mut || {}),
-                pending,
-                self.has_short_index(),
-            )?;
+            write_index(&mut LevelWriter::new(&write, &mut || {}), pending)?;
             if self.has_address_index {
                 addresses::add_older(&write, pending)?;
             }
@@ -651,11 +595,7 @@ fn write_state(levels: &mut LevelWriter<'_>, diffs: &[StateDiff]) -> Result<(), 
 }
 
 /// Writes the pending entries of the log, epoch, transaction and block indexes.
-fn write_index(
-    levels: &mut LevelWriter<'_>,
-    pending: &PendingChanges,
-    has_short_index: bool,
-) -> Result<(), redb::Error> {
+fn write_index(levels: &mut LevelWriter<'_>, pending: &PendingChanges) -> Result<(), redb::Error> {
     let write = levels.transaction;
     logs::add(write, &pending.heights_by_log_term)?;
 
@@ -668,15 +608,13 @@ fn write_index(
     let mut by_full_hash = LevelEntryBatch::default();
     let mut by_prefix = LevelEntryBatch::default();
     for (hash, position) in &pending.transaction_positions {
-        match short_index::key(hash, *position).filter(|_| has_short_index) {
+        match short_index::key(hash, *position) {
             Some(key) => by_prefix.push(&key, &[]),
             None => by_full_hash.push(&hash.0, <(u64, u32)>::as_bytes(position).as_ref()),
         }
     }
     levels.add_to_index(&TRANSACTIONS, by_full_hash)?;
-    if has_short_index {
-        levels.add_to_index(&SHORT_TRANSACTIONS, by_prefix)?;
-    }
+    levels.add_to_index(&SHORT_TRANSACTIONS, by_prefix)?;
 
     let blocks = pending
         .height_by_block_hash

@@ -10,10 +10,6 @@ use std::{
 };
 
 use axolotl_files::{At, FileError};
-use rustix::{
-    fs::{FlockOperation, flock},
-    io::Errno,
-};
 use serde::Serialize;
 
 use crate::state_store::{StateStoreError, sizes};
@@ -137,8 +133,8 @@ impl DiskUsage {
 fn lock_shared(dir: &Path) -> Result<fs::File, DiskUsageError> {
     let path = dir.join("lock");
     let file = fs::File::open(&path).at("open", &path)?;
-    match flock(&file, FlockOperation::NonBlockingLockShared) {
-        Err(Errno::WOULDBLOCK) => return Err(DiskUsageError::InUse(dir.to_owned())),
+    match file.try_lock_shared() {
+        Err(fs::TryLockError::WouldBlock) => return Err(DiskUsageError::InUse(dir.to_owned())),
         locked => locked.map_err(std::io::Error::from).at("lock", &path)?,
     }
     Ok(file)

@@ -27,7 +27,7 @@ use crate::{
 fn new_chain() -> (tempfile::TempDir, Chain) {
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
-        block_log_segment_bytes: 64 << 10,
+        block_log_segment_bytes: 16 << 10,
         ..StorageOptions::default()
     };
     let chain = open_four(dir.path(), options);

@@ -272,7 +272,9 @@ fn the_chain_continues_after_a_crash_at_any_step_of_activating_a_recovery_record
     let decoded = Block::decode(&block, CHAIN_ID.into(), &|_| None).unwrap();
     let executed = chain.execute(decoded, &NoTimeLimit).unwrap();
     let proof = FinalityProof::Record(Box::new(record.clone()));
+    let end_before = chain.shared.block_log.end();
     chain.shared.log_executed_block(&executed, &proof).unwrap();
+    let record_bytes = (chain.shared.block_log.end() - end_before) as usize;
     let written = copied(dir.path());
     chain.shared.block_log.sync().unwrap();
     let logged = copied(dir.path());
@@ -310,7 +312,7 @@ fn the_chain_continues_after_a_crash_at_any_step_of_activating_a_recovery_record
     // Of a block that was not synced the system may have written any part.
     let segment = written.path().join("blocks").join(format!("{:020}.log", 0));
     let whole = fs::read(&segment).unwrap();
-    for cut in [1, block.len() / 2, block.len()] {
+    for cut in [1, record_bytes / 2, record_bytes - 1] {
         fs::write(&segment, &whole[..whole.len() - cut]).unwrap();
         let chain = open_four(written.path(), options());
         assert_eq!(

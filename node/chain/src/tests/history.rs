@@ -269,7 +269,7 @@ fn a_damaged_state_store_is_rebuilt_and_never_serves_a_wrong_value() {
 fn pruning_drops_old_blocks_but_keeps_those_that_change_the_validators() {
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
-        block_log_segment_bytes: 64 << 10,
+        block_log_segment_bytes: 32 << 10,
         block_cache_bytes: 0,
         ..options(NEVER)
     };
@@ -323,7 +323,7 @@ fn pruning_drops_old_blocks_but_keeps_those_that_change_the_validators() {
 
 #[test]
 fn pruning_by_size_exceeds_the_requested_bytes_by_at_most_one_segment() {
-    const SEGMENT: u64 = 32 << 10;
+    const SEGMENT: u64 = 16 << 10;
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
         block_log_segment_bytes: SEGMENT,
@@ -355,7 +355,7 @@ fn pruning_by_size_exceeds_the_requested_bytes_by_at_most_one_segment() {
 fn pruning_keeps_the_blocks_of_an_unfinished_checkpoint() {
     let dir = tempfile::tempdir().unwrap();
     let options = StorageOptions {
-        block_log_segment_bytes: 64 << 10,
+        block_log_segment_bytes: 32 << 10,
         ..options(1)
     };
     let chain = open(dir.path(), options);

@@ -100,7 +100,7 @@ fn an_unusable_state_store_is_kept_until_the_rebuild_is_complete() {
     grow(&chain, 9);
     chain.close().unwrap();
     let log = fs::read(segment(dir.path())).unwrap();
-    damage(dir.path(), &chain, 4);
+    damage(dir.path(), 4);
     drop(chain);
     let (store, aside) = (
         dir.path().join("state.redb"),

@@ -104,7 +104,7 @@ fn a_partial_read_reports_a_damaged_block_and_succeeds_after_its_repair() {
     let dir = tempfile::tempdir().unwrap();
     let chain = busy(dir.path());
     let (before, good) = (parts(&in_part(&chain)), proven(&chain, BUSY.0));
-    damage(dir.path(), &chain, BUSY.0);
+    damage(dir.path(), BUSY.0);
     let error = BlockReader::new(&chain, BUSY).unwrap_err();
     assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
     assert_eq!(noted(&chain), [BUSY.0]);

@@ -118,7 +118,7 @@ fn a_scrub_finds_damaged_blocks_and_only_valid_replacements_repair_them() {
     );
     // One in each epoch, and the one that carries the record between them.
     for height in [3, 6, 9] {
-        damage(dir.path(), &chain, height);
+        damage(dir.path(), height);
     }
     chain.close().unwrap();
     drop(chain);
@@ -175,7 +175,7 @@ fn a_lost_log_tail_is_marked_damaged_and_its_receipts_are_recomputed() {
     let (chain, peer) = (decided(dir.path()), decided(peer_dir.path()));
     chain.close().unwrap();
     for height in 5..=12 {
-        damage(dir.path(), &chain, height);
+        damage(dir.path(), height);
     }
     drop(chain);
     let chain = open(dir.path(), options(NEVER));
@@ -201,7 +201,7 @@ fn a_lost_log_tail_is_marked_damaged_and_its_receipts_are_recomputed() {
 fn receipts_cannot_be_recomputed_once_the_parent_state_is_pruned() {
     let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (chain, good) = (decided(dir.path()), given(&decided(peer_dir.path()), 5));
-    damage(dir.path(), &chain, 5);
+    damage(dir.path(), 5);
     chain.close().unwrap();
     drop(chain);
     let without_history = StorageOptions {
@@ -244,7 +244,7 @@ fn a_scrub_clears_the_damage_mark_of_an_intact_block() {
 fn a_block_is_repaired_without_receipts_if_no_peer_has_them() {
     let (dir, peer_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (chain, peer) = (decided(dir.path()), decided(peer_dir.path()));
-    damage(dir.path(), &chain, 5);
+    damage(dir.path(), 5);
     let mut scrub = BlockLogScrub::new(chain.clone());
     assert_eq!(read_on(&mut scrub), BlockScrubOutcome::Damaged(Height(5)));
     let without = UnverifiedBlock {

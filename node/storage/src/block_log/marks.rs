@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A needless mark only costs a check, whereas a lost mark makes the node claim data that it lacks.
-//! So the marks are stored twice, and those of both files count. Releases up to 0.6 know only the
+//! So the marks are stored twice, and those of both files count. An old data directory has only the
 //! first file.
 
 use std::path::{Path, PathBuf};

@@ -5,8 +5,8 @@
 //! ```
 //!
 //! A node that claims too many blocks answers `null` for their transactions and never fetches them,
-//! so the number is stored twice. It counts only if both files agree. Releases up to 0.6 read and
-//! write the first one alone, which therefore has no checksum.
+//! so the number is stored twice. It counts only if both files agree. The first one has no
+//! checksum, and an old data directory lacks the second.
 
 use std::{
     path::{Path, PathBuf},

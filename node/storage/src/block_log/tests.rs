@@ -34,8 +34,21 @@ fn receipt(height: u64) -> Receipt {
     }
 }
 
+/// Appends a block uncompressed, as old logs hold it.
+fn append_plain(log: &BlockLog, height: u64) {
+    with_block(height, true, |new| log.append_stored(new, &new.encode()));
+}
+
 fn append(log: &BlockLog, height: u64, receipts: bool) {
-    log.append(&BlockToAppend {
+    with_block(height, receipts, |new| log.append(new));
+}
+
+fn with_block(
+    height: u64,
+    receipts: bool,
+    write: impl FnOnce(&BlockToAppend<'_>) -> Result<(), RecordLogError>,
+) {
+    write(&BlockToAppend {
         height: Height(height),
         encoded_block: &vec![height as u8; 100 + height as usize],
         proof: &proof(height),
@@ -57,7 +70,7 @@ fn open(dir: &Path, checkpoint: u64, position: u64) -> (BlockLog, BlockLogOpenRe
     BlockLog::open(dir, SMALL, Origin::ZERO, Height(checkpoint), position).unwrap()
 }
 
-/// Forty blocks, each synced. Gives the end of the log after each.
+/// Forty uncompressed blocks, each synced. Gives the end of the log after each.
 fn filled(dir: &Path) -> Vec<u64> {
     filled_compressing(dir, NEVER)
 }
@@ -70,10 +83,11 @@ fn filled_compressing(dir: &Path, first: u64) -> Vec<u64> {
     assert_eq!(report, BlockLogOpenReport::default());
     let mut ends = vec![log.end()];
     for height in 1..=40 {
-        if height == first {
-            log.begin_compressing();
+        if height < first {
+            append_plain(&log, height);
+        } else {
+            append(&log, height, true);
         }
-        append(&log, height, true);
         log.sync().unwrap();
         ends.push(log.end());
     }
@@ -218,9 +232,6 @@ fn damage_and_repair(first_compressed: u64) {
             .for_each(|height| check(&log, height));
     }
     let (log, _) = open(dir.path(), 20, ends[20]);
-    if first_compressed != NEVER {
-        log.begin_compressing();
-    }
     append(&log, 12, false);
     log.sync().unwrap();
     let record = log.read(Height(12)).unwrap().unwrap();
@@ -243,7 +254,7 @@ fn pruning_backfilled_blocks_does_not_keep_rewriting_newer_ones() {
     let (log, _) = open(dir.path(), 0, 0);
     let fetched_later = (1..=200).rev();
     for height in (201..=400).chain(fetched_later) {
-        append(&log, height, true);
+        append_plain(&log, height);
     }
     let (end, stays) = (log.end(), |_: &BlockRecord| false);
     assert!(!log.drop_below(Height(20), &stays).unwrap());
@@ -261,7 +272,6 @@ fn pruning_removes_old_segments_and_keeps_chosen_blocks() {
     filled(dir.path());
     let (log, _) = open(dir.path(), 40, 0);
     // What stays changes its size when it moves.
-    log.begin_compressing();
     let stays = |block: &BlockRecord| block.height().0.is_multiple_of(5);
     assert!(!log.drop_below(Height(1), &stays).unwrap());
     let before = log.total_bytes();

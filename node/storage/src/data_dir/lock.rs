@@ -1,14 +1,13 @@
 //! The lock of a data directory: exclusive for a node, shared for inspections.
 
 use std::{
-    fs::{File, OpenOptions},
+    fs::{File, OpenOptions, TryLockError},
     io::{self, Read, Seek, Write},
     os::unix::fs::OpenOptionsExt,
     path::Path,
 };
 
 use axolotl_files::At;
-use rustix::fs::{FlockOperation, flock};
 
 use super::DataDirError;
 
@@ -25,7 +24,7 @@ pub(super) fn exclusive(dir: &Path) -> Result<File, DataDirError> {
         .mode(0o600)
         .open(&path)
         .at("open", &path)?;
-    take(dir, &file, FlockOperation::NonBlockingLockExclusive)?;
+    take(dir, &file, File::try_lock)?;
 
     file.set_len(0)
         .and_then(|()| file.rewind())
@@ -41,13 +40,17 @@ pub(super) fn shared(dir: &Path) -> Result<File, DataDirError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => File::open(dir).at("open", dir)?,
         opened => opened.at("open", &path)?,
     };
-    take(dir, &file, FlockOperation::NonBlockingLockShared)?;
+    take(dir, &file, File::try_lock_shared)?;
     Ok(file)
 }
 
-fn take(dir: &Path, file: &File, operation: FlockOperation) -> Result<(), DataDirError> {
-    match flock(file, operation) {
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(DataDirError::Locked {
+fn take(
+    dir: &Path,
+    file: &File,
+    try_lock: fn(&File) -> Result<(), TryLockError>,
+) -> Result<(), DataDirError> {
+    match try_lock(file) {
+        Err(TryLockError::WouldBlock) => Err(DataDirError::Locked {
             path: dir.to_owned(),
             pid: describe_holder(file),
         }),
@@ -61,7 +64,7 @@ fn take(dir: &Path, file: &File, operation: FlockOperation) -> Result<(), DataDi
 fn describe_holder(file: &File) -> String {
     // If a shared lock is possible, the holder is an inspection. The file then still has the pid of
     // the last node, which may belong to an unrelated process.
-    if flock(file, FlockOperation::NonBlockingLockShared).is_ok() {
+    if file.try_lock_shared().is_ok() {
         return "(an export or a restore)".to_owned();
     }
 

@@ -3,7 +3,7 @@
 //! | name | holds |
 //! |---|---|
 //! | `lock` | pid of the process that has the directory; locked with `flock` while it lives |
-//! | `version` | format version of everything here; written last when the directory is first used, and [raised](note_oldest_release) once |
+//! | `version` | format version of everything here; written last when the directory is first used, and raised when it is opened for writing |
 //! | `node.key` | seed of the Ed25519 key, hexadecimal or encrypted with a password, mode 0600 |
 //! | `volume.json` | volume id and public key; a copy of the id lies beside the consensus log |
 //! | `incarnation` | starts of this directory |
@@ -35,7 +35,7 @@ use std::{
 };
 
 use axolotl_common::{
-    KeyPair, NodeId, OldestRelease, PublicKey, VolumeId,
+    KeyPair, NodeId, PublicKey, VolumeId,
     genesis::GenesisError,
     key_file::{self, KeyFileFault},
 };
@@ -47,14 +47,9 @@ use serde::{Deserialize, Serialize};
 use self::identity::{KEY_FILE, read_identity, read_volume};
 use super::{DiskAccess, genesis_file::GenesisFileError};
 
-/// The format version of a new data directory. Nodes announce it, so that an upgrade is not rolled
-/// back past a change of format.
-pub const FORMAT_VERSION: u32 = 1;
-/// The version of a directory that may hold compressed blocks and the short index. A directory gets
-/// it only when its chain requires release 0.6, never by an upgrade alone.
-const COMPACT_FORMAT_VERSION: u32 = 2;
-/// The version of a directory whose chain requires release 0.7, and so may hold epoch records with
-/// motions (changes that the owners have approved).
+/// The format version of a directory that this program has opened for writing. It reads all lower
+/// ones. A program that lacks a format refuses the directory by this number, and would otherwise
+/// mistake what it cannot read for damage, and replace the state store.
 pub const NEWEST_FORMAT_VERSION: u32 = 3;
 /// The size of the largest genesis document that is held in memory.
 /// [`genesis_file`](crate::genesis_file) reads larger ones.
@@ -182,7 +177,8 @@ const RESTORE_ADVICE: &str = "if the chain runs without this node, give it a new
     last blocks, and run `axolotl restore --dry-run`";
 
 impl DataDir {
-    /// Opens and locks a data directory; creates one if there is none. Increments the incarnation.
+    /// Opens and locks a data directory; creates one if there is none. Increments the incarnation,
+    /// and raises the directory's version to [`NEWEST_FORMAT_VERSION`].
     ///
     /// # Errors
     /// When another process has it, a newer program wrote it, it is damaged, or its key is encrypted.
@@ -198,12 +194,17 @@ impl DataDir {
     pub fn open_with(path: &Path, password: Option<&str>) -> Result<Self, DataDirError> {
         create_private_dir(path)?;
         let lock = lock::exclusive(path)?;
-        match read_line(&path.join("version"))? {
+        let version = match read_line(&path.join("version"))? {
             Some(text) => check_version(path, &text)?,
-            None => initialize(path, password)?,
+            None => initialize(path, password).map(|()| NEWEST_FORMAT_VERSION)?,
+        };
+        let (key, identity) = read_identity(path, password)?;
+
+        // The version must be durable before anything is written in the newest formats.
+        if version < NEWEST_FORMAT_VERSION {
+            write_version(path)?;
         }
 
-        let (key, identity) = read_identity(path, password)?;
         let log_matches_volume =
             commitments::check(path, identity.volume_id, DiskAccess::ReadWrite)?;
 
@@ -507,25 +508,6 @@ impl DataDir {
     }
 }
 
-/// Raises the format version durably, so that releases before `release` refuse the directory. Does
-/// nothing to a directory that holds only a chain, and so has no `version` file.
-///
-/// # Errors
-/// When the version cannot be read or written.
-pub fn note_oldest_release(dir: &Path, release: OldestRelease) -> Result<(), FileError> {
-    let needed = match release {
-        OldestRelease::V0_6 => COMPACT_FORMAT_VERSION,
-        OldestRelease::V0_7 => NEWEST_FORMAT_VERSION,
-    };
-
-    let path = dir.join("version");
-    let found = read_line(&path)?.and_then(|text| text.parse::<u32>().ok());
-    if found.is_some_and(|found| found < needed) {
-        write_atomic(&path, format!("{needed}\n").as_bytes())?;
-    }
-    Ok(())
-}
-
 fn record_path(dir: &Path, name: &str) -> Result<PathBuf, DataDirError> {
     let is_valid_name = !name.is_empty()
         && name.len() <= 64
@@ -546,13 +528,19 @@ fn last_incarnation(dir: &Path) -> Result<u64, DataDirError> {
     Ok(line::read(&dir.join("incarnation"), advice)?.unwrap_or_default())
 }
 
-fn check_version(dir: &Path, text: &str) -> Result<(), DataDirError> {
+fn write_version(dir: &Path) -> Result<(), FileError> {
+    let line = format!("{NEWEST_FORMAT_VERSION}\n");
+    write_atomic(&dir.join("version"), line.as_bytes())
+}
+
+/// Returns the version that `text` names, if this program can read it.
+fn check_version(dir: &Path, text: &str) -> Result<u32, DataDirError> {
     match text.parse::<u32>() {
         Ok(found @ 1..) if found > NEWEST_FORMAT_VERSION => Err(DataDirError::Newer {
             path: dir.to_owned(),
             found,
         }),
-        Ok(1..) => Ok(()),
+        Ok(found @ 1..) => Ok(found),
         _ => Err(DataDirError::Damaged {
             path: dir.join("version"),
             why: format!("{text:?} is not a valid version"),
@@ -599,10 +587,7 @@ fn initialize(dir: &Path, password: Option<&str>) -> Result<(), DataDirError> {
         format!("{}\n", identity.volume_id).as_bytes(),
     )?;
 
-    Ok(write_atomic(
-        &dir.join("version"),
-        format!("{FORMAT_VERSION}\n").as_bytes(),
-    )?)
+    Ok(write_version(dir)?)
 }
 
 /// Returns the trimmed text of a small file, or `None` if the file does not exist.

@@ -55,6 +55,25 @@ fn a_directory_keeps_its_identity_across_restarts() {
 }
 
 #[test]
+fn only_a_writable_open_raises_the_version() {
+    let root = tempfile::tempdir().unwrap();
+    let file = root.path().join("version");
+    let version = || fs::read_to_string(&file).unwrap();
+    drop(DataDir::open(root.path()).unwrap());
+    assert_eq!(version(), "3\n");
+
+    for older in ["1\n", "2\n"] {
+        fs::write(&file, older).unwrap();
+        drop(DataDir::inspect(root.path(), None).unwrap());
+        drop(DataDir::inspect_without_key(root.path()).unwrap());
+        assert_eq!(version(), older);
+
+        drop(DataDir::open(root.path()).unwrap());
+        assert_eq!(version(), "3\n");
+    }
+}
+
+#[test]
 fn a_second_process_learns_who_holds_the_lock() {
     let root = tempfile::tempdir().unwrap();
     let _first = DataDir::open(root.path()).unwrap();

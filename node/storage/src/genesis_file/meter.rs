@@ -97,7 +97,7 @@ impl<R: Read> Read for MeteredReader<R> {
 pub fn without_position(error: &serde_json::Error) -> String {
     let text = error.to_string();
     let position = format!(" at line {} column {}", error.line(), error.column());
-    match text.strip_suffix(&position).unwrap_or(&text) {
+    match text.trim_suffix(&position) {
         // serde_json refuses this key before our own check, and does not name it.
         "unsupported nesting of RawValue" => {
             "keys that begin with $serde_json::private:: are reserved"

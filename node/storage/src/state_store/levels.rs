@@ -67,8 +67,6 @@ pub(super) struct LevelWriter<'a> {
     state_level_capacities: Capacities,
     /// Called after every few milliseconds of work.
     between_work_slices_hook: &'a mut dyn FnMut(),
-    /// Whether one of the state's maps that were written has entries outside its last level.
-    pub(super) has_upper_state_levels: bool,
 }
 
 impl<'a> LevelWriter<'a> {
@@ -77,7 +75,6 @@ impl<'a> LevelWriter<'a> {
             transaction: write,
             state_level_capacities: STATE_CAPACITIES,
             between_work_slices_hook: pause,
-            has_upper_state_levels: false,
         }
     }
 
@@ -97,7 +94,6 @@ impl<'a> LevelWriter<'a> {
         run: LevelEntryBatch,
     ) -> Result<(), redb::Error> {
         self.add(levels, INDEX_CAPACITIES, run, &|_| false)
-            .map(drop)
     }
 
     /// Changes a map of the state or of its history.
@@ -116,23 +112,20 @@ impl<'a> LevelWriter<'a> {
             }
         };
         let capacities = self.state_level_capacities.map(capacity_if_worthwhile);
-        self.has_upper_state_levels |= self.add(levels, capacities, run, is_tombstone)?;
-        Ok(())
+        self.add(levels, capacities, run, is_tombstone)
     }
 
-    /// Merges `run` into the first level in use, and moves each level's excess to the next. Returns
-    /// whether the map then has entries outside its last level.
+    /// Merges `run` into the first level in use, and moves each level's excess to the next.
     fn add<K: Key, V: Value>(
         &mut self,
         levels: &Levels<K, V>,
         capacities: Capacities,
         mut run: LevelEntryBatch,
         is_tombstone: IsTombstone<'_>,
-    ) -> Result<bool, redb::Error> {
+    ) -> Result<(), redb::Error> {
         let [upper @ .., last] = levels;
         let write = self.transaction;
         let mut meta = write.open_table(META)?;
-        let mut has_upper_entries = false;
 
         for (level, capacity) in upper.iter().zip(capacities) {
             let mut table = write.open_table(*level)?;
@@ -149,11 +142,9 @@ impl<'a> LevelWriter<'a> {
             if let Some((key, _)) = run.entries().next_back() {
                 meta.insert(level.name(), key)?;
             }
-            has_upper_entries |= !table.is_empty()?;
         }
 
-        self.merge_run(&mut write.open_table(*last)?, &run, is_tombstone)?;
-        Ok(has_upper_entries)
+        self.merge_run(&mut write.open_table(*last)?, &run, is_tombstone)
     }
 
     fn merge_run<K: Key, V: Value>(

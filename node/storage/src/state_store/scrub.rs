@@ -142,7 +142,6 @@ mod tests {
             StateHistoryRetention::All,
         );
         let store = store.unwrap().with_addresses(Some(true)).unwrap();
-        store.begin_short_index();
         let mut pending = pending(300);
         pending
             .transaction_positions

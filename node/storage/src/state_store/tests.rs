@@ -7,10 +7,9 @@ use axolotl_ledger::{
     state::{FIRST_KEY, LAST_KEY},
     update_root,
 };
-use redb::StorageBackend;
+use redb::{ReadableTableMetadata, StorageBackend};
 
 use super::*;
-use crate::schema::CONVERTED_VERSION;
 
 const CACHE_BYTES: usize = 64 << 10;
 
@@ -105,7 +104,7 @@ fn blocks_with_logs_are_found_in_every_range() {
 }
 
 #[test]
-fn a_store_of_the_previous_version_keeps_its_state_and_indexes() {
+fn a_store_of_version_9_without_levels_keeps_its_state_and_indexes() {
     let dir = tempfile::tempdir().unwrap();
     let open = || {
         StateStore::open(
@@ -118,13 +117,13 @@ fn a_store_of_the_previous_version_keeps_its_state_and_indexes() {
     let store = open().unwrap();
     store.commit(&pending(10), &checkpoint(1)).unwrap();
     let write = store.database.begin_write().unwrap();
-    let ([small @ .., transactions], [other @ .., blocks]) = (TRANSACTIONS, BLOCKS);
-    for (small, other) in small.into_iter().zip(other) {
-        assert!(write.delete_table(small).unwrap() && write.delete_table(other).unwrap());
+    let ([.., transactions], [.., blocks]) = (TRANSACTIONS, BLOCKS);
+    for level in SHORT_TRANSACTIONS {
+        assert!(write.delete_table(level).unwrap());
     }
     assert!(write.delete_table(ACCOUNTS[0]).unwrap());
     let mut stored = checkpoint(1).encode();
-    stored[..4].copy_from_slice(&CONVERTED_VERSION.to_le_bytes());
+    stored[..4].copy_from_slice(&9_u32.to_le_bytes());
     {
         let mut transactions = write.open_table(transactions).unwrap();
         transactions.insert(&old.0, (1, 7)).unwrap();
@@ -144,12 +143,16 @@ fn a_store_of_the_previous_version_keeps_its_state_and_indexes() {
     assert_eq!(base.possible_positions(&old).unwrap(), [(1, 7)]);
     assert_eq!(base.possible_positions(&new).unwrap(), [(0, 3)]);
     assert_eq!(base.block(&old).unwrap(), Some(1));
-    // The release before must not take it for its own.
-    assert_eq!(version(&store), SCHEMA_VERSION);
+
+    assert_eq!(version(&store), 9);
+    store
+        .commit(&PendingChanges::default(), &checkpoint(2))
+        .unwrap();
+    assert_eq!(version(&store), 11);
 }
 
 #[test]
-fn the_hash_prefix_index_returns_all_colliding_transactions_and_keeps_older_entries() {
+fn the_hash_prefix_index_returns_all_colliding_transactions_and_those_that_do_not_fit() {
     let dir = tempfile::tempdir().unwrap();
     let open = || {
         StateStore::open(
@@ -162,15 +165,10 @@ fn the_hash_prefix_index_returns_all_colliding_transactions_and_keeps_older_entr
         transaction_positions: entries.iter().copied().collect(),
         ..PendingChanges::default()
     };
-    let [old, high, late] = [7, 8, 9].map(B256::repeat_byte);
+    let [high, late] = [8, 9].map(B256::repeat_byte);
     let [first, second, third] = [1, 2, 3].map(B256::with_last_byte);
     let highest = ((1 << 40) - 1, u32::from(u16::MAX));
     let store = open().unwrap();
-    store
-        .commit(&with(&[(old, (1, 0))]), &checkpoint(1))
-        .unwrap();
-    assert_eq!(version(&store), SCHEMA_VERSION);
-    store.begin_short_index();
     let entries = [
         (first, (2, 5)),
         (second, highest),
@@ -184,11 +182,9 @@ fn the_hash_prefix_index_returns_all_colliding_transactions_and_keeps_older_entr
     store
         .commit(&with(&[(third, (3, 0))]), &checkpoint(3))
         .unwrap();
-    assert_eq!(version(&store), COMPACT_VERSION);
     let (_, base) = store.checkpoint_view().unwrap();
     let places = |hash| base.possible_positions(&hash).unwrap();
     assert_eq!(places(B256::ZERO), [(2, 5), (3, 0), highest]);
-    assert_eq!(places(old), [(1, 0)]);
     assert_eq!(places(high), [(1 << 40, 0)]);
     assert_eq!(places(late), [(2, 1 << 16)]);
     assert_eq!(places(B256::repeat_byte(1)), []);
@@ -200,7 +196,6 @@ fn the_hash_prefix_index_finds_transactions_in_every_level_and_stays_compact() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("state");
     let store = StateStore::open(&path, 8 << 20, StateHistoryRetention::All).unwrap();
-    store.begin_short_index();
     let entry = |n: u64| (keccak256(n.to_be_bytes()), (n / ADDED, (n % ADDED) as u32));
     for height in 0..6 {
         let pending = PendingChanges {
@@ -226,7 +221,7 @@ fn the_hash_prefix_index_finds_transactions_in_every_level_and_stays_compact() {
 fn a_store_of_version_11_opens() {
     let dir = tempfile::tempdir().unwrap();
     let store = unpacked("state11.tar.gz", dir.path());
-    assert!(version(&store) == COMPACT_VERSION && store.has_short_index());
+    assert_eq!(version(&store), 11);
     let (_, base) = store.checkpoint_view().unwrap();
     assert_eq!(read(&base).unwrap(), 20);
     let places = |byte| base.possible_positions(&B256::repeat_byte(byte)).unwrap();
@@ -265,7 +260,7 @@ fn block(height: u64, keys: u64, before: u64, after: u64) -> PendingChanges {
 }
 
 #[test]
-fn a_large_store_is_split_into_levels_and_gets_a_newer_schema_version() {
+fn a_large_store_is_split_into_levels() {
     const LARGE: u64 = 1 << 18;
     let dir = tempfile::tempdir().unwrap();
     let open = || {
@@ -280,7 +275,7 @@ fn a_large_store_is_split_into_levels_and_gets_a_newer_schema_version() {
     store
         .commit(&block(1, LARGE, 0, 7), &checkpoint(1))
         .unwrap();
-    assert_eq!(version(&store), SCHEMA_VERSION);
+    assert!(!has_upper_levels(&store));
     store
         .commit(&block(2, 70_000, 7, 8), &checkpoint(2))
         .unwrap();
@@ -290,14 +285,27 @@ fn a_large_store_is_split_into_levels_and_gets_a_newer_schema_version() {
         .unwrap();
     drop(store);
 
-    check_three_blocks(&open(), LARGE, 70_000);
+    let store = open();
+    assert!(has_upper_levels(&store));
+    check_three_blocks(&store, LARGE, 70_000);
 }
 
 /// The fixture was written with levels of a few entries each.
 #[test]
 fn a_store_of_version_10_opens() {
     let dir = tempfile::tempdir().unwrap();
-    check_three_blocks(&unpacked("state10.tar.gz", dir.path()), 400, 200);
+    let store = unpacked("state10.tar.gz", dir.path());
+    assert_eq!(version(&store), 10);
+    check_three_blocks(&store, 400, 200);
+}
+
+/// Returns whether some accounts lie outside the last level.
+fn has_upper_levels(store: &StateStore) -> bool {
+    let read = store.database.begin_read().unwrap();
+    let [upper @ .., _] = ACCOUNTS;
+    upper
+        .into_iter()
+        .any(|level| !read.open_table(level).unwrap().is_empty().unwrap())
 }
 
 fn unpacked(fixture: &str, dir: &Path) -> StateStore {
@@ -318,7 +326,6 @@ fn unpacked(fixture: &str, dir: &Path) -> StateStore {
 
 /// Checks a store in which block 1 set `keys` to 7, block 2 set `changed` of them to 8, and block 3 removed ten.
 fn check_three_blocks(store: &StateStore, keys: u64, changed: u64) {
-    assert_eq!(version(store), LEVELED_VERSION);
     let base = Arc::new(store.checkpoint_view().unwrap().1);
     assert_eq!(base.oldest(), 1);
     assert_eq!(read(&base).unwrap() as u64, 2 * (keys - 10));

@@ -36,10 +36,10 @@ fn disk_usage_by_component_sums_to_the_total_and_measuring_leaves_the_store_unch
     assert_eq!(sum, usage.total_bytes, "{usage:?}");
     let part = |name: &str| usage.parts.iter().find(|part| part.name == name).unwrap();
     assert_eq!(part("state/accounts").table_entry_count, Some(300));
-    let index = part("state/transactions_0");
+    let index = part("state/transactions_short_0");
     assert_eq!(
         (index.key_value_bytes, index.disk_bytes % 4_096),
-        (Some(44_000), 0)
+        (Some(14_000), 0)
     );
 }
 
