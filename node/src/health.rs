@@ -88,7 +88,7 @@ fn observe(health: &NodeHealthSources, status: &NodeSelfStatus) -> NodeObservati
         unfit_to_vote_reason: status.unfit_to_vote_reason.clone(),
         chain_halt: status.chain_halt.as_deref().cloned(),
         disk: disk_space(node.data_dir.path()),
-        due_tls_certificate_expiry: certificate_expiry.map(|end| format_rfc3339_seconds(end)),
+        due_tls_certificate_expiry: certificate_expiry.map(format_rfc3339_seconds),
         registry_call_error: outlook.last_failure,
         chain_view: ChainView {
             is_follower: evidence.is_follower,

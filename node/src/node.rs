@@ -25,7 +25,7 @@ use axolotl_network::Network;
 use axolotl_service::tls::CertificateExpiry;
 use axolotl_storage::DataDir;
 use axolotl_txpool::TxPool;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 
 use crate::{
     admin::Readiness,
@@ -72,8 +72,6 @@ pub(crate) struct Node {
     pub(crate) catch_up_estimator: CatchUpEstimator,
     /// What the process uses of the machine.
     pub(crate) resource_meter: ResourceMeter,
-    /// Triggers an immediate heartbeat when notified.
-    pub(crate) heartbeat_trigger: Arc<Notify>,
     /// Committed transactions, and how long they waited.
     pub(crate) commit_meter: CommitMeter,
     /// Whether new blocks arrive.

@@ -16,6 +16,7 @@ use axolotl_engine::{
     sync::{ChainDataSource, ChainDataSources, add_failures, require_speed},
 };
 use axolotl_network::{PeerFault, speed::MinSpeed};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use tokio::time::timeout;
 
 /// First pause before the peers are asked again for a block that none of them provided.
@@ -34,7 +35,11 @@ pub(crate) async fn run(
     consensus_dir: PathBuf,
 ) -> anyhow::Result<()> {
     let mut damaged = chain.repairs().subscribe_damaged();
-    let mut pause = FIRST_RETRY_PAUSE;
+    let backoff = ExponentialBuilder::new()
+        .with_min_delay(FIRST_RETRY_PAUSE)
+        .with_max_delay(MAX_RETRY_PAUSE)
+        .without_max_times();
+    let mut pauses = backoff.build();
     // Damaged blocks that have been logged and await a retry.
     let mut logged_heights = BTreeSet::new();
     loop {
@@ -72,15 +77,15 @@ pub(crate) async fn run(
             .next()
             .copied();
         let Some(height) = first_unrepaired else {
-            pause = FIRST_RETRY_PAUSE;
+            pauses = backoff.build();
             continue;
         };
 
         // Retry after the pause, or as soon as another block is found to be damaged.
         tracing::warn!(%height, "no peer provided the damaged block; retrying");
         let new_damage = damaged.wait_for(|heights| !heights.is_subset(&heights_to_fetch));
+        let pause = pauses.next().unwrap_or(MAX_RETRY_PAUSE);
         drop(timeout(pause, new_damage).await);
-        pause = (2 * pause).min(MAX_RETRY_PAUSE);
     }
 }
 

@@ -51,11 +51,6 @@ impl ResourceMeter {
         }
     }
 
-    /// Discards the cached reading, so that the next one is fresh.
-    pub(crate) fn expire(&self) {
-        self.last_reading.lock().usage = None;
-    }
-
     /// Returns the resource usage, or `None` if the system does not report it.
     ///
     /// The first reading does not wait for [`MIN_READING_INTERVAL`], because a node on a full disk

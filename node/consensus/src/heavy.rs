@@ -110,9 +110,8 @@ impl HeavyTransactionRounds {
         self.consecutive_failures = consecutive_failures;
 
         // The pause before the next heavy round grows with `previous_duration`, so raise that with
-        // each failure. A failed round may be short, because validators of release 0.4 end every
-        // heavy round early. Retrying soon would harm ordinary blocks: each failure shrinks their
-        // time budget.
+        // each failure. A failed round may be short, because the other validators can end it early.
+        // Retrying soon would harm ordinary blocks: each failure shrinks their time budget.
         self.previous_duration = TOLERABLE_DELAY
             .saturating_mul(consecutive_failures)
             .clamp(self.previous_duration, HEAVY_TIMEOUT);

@@ -209,8 +209,8 @@ impl StartupDiskState {
     fn stored_loss(&self) -> Option<VotesLostFromLog> {
         let loss = self.persisted_log_losses.lost_votes?;
 
-        // Older releases vote without clearing the stored loss. So if the log has a vote above the
-        // loss, the node has run such a release in the meantime, and the loss no longer applies.
+        // A data directory may hold a loss that an old program voted past without clearing it. Such
+        // a loss no longer applies, and would keep the validator from voting.
         let has_voted_since = self
             .own_votes()
             .any(|own| (own.vote.epoch, own.vote.height) > loss.highest_affected_position);

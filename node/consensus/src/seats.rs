@@ -110,12 +110,12 @@ pub enum SeatChangeObjection {
         /// The generation of the authority that this node obeys.
         obeyed_authority_generation: u64,
     },
-    /// The record is signed in the short form before the chain has adopted that form. Nodes of an
-    /// earlier release could not verify the block, and would stop at it.
+    /// The record is signed in the short form before the chain has adopted that form. An outside
+    /// verifier need not know the form until then, and would stop at the block.
     #[error("it is signed in the short form, which the chain has not adopted")]
     ShortFormNotAdopted,
-    /// The record names the first owners and enables motions, although releases without motions may
-    /// still run the chain.
+    /// The record names the first owners and enables motions, although the chain's oldest release
+    /// does not allow them.
     #[error("it enables motions, which need oldest-release=0.7")]
     MotionsNotAllowed,
     /// The record's motion has expired by this node's clock.
@@ -306,9 +306,9 @@ impl SeatChangeContext<'_> {
             });
         }
 
-        // The short form is a signature over a digest of the record, and earlier releases cannot
-        // verify it. It is allowed only once the chain has enabled it, and in the record that does
-        // so.
+        // The short form is a signature over a digest of the record, which outside verifiers know
+        // only on a chain that has adopted it. It is allowed only once the chain has enabled it, and
+        // in the record that does so.
         let allows_short_form =
             self.authority_signs_short_form || signed.record.enables_short_form();
         let used_short_form = |authority: Authority| {
@@ -322,7 +322,7 @@ impl SeatChangeContext<'_> {
         Ok(())
     }
 
-    /// Checks that the record enables motions only where every release can read them, and that its
+    /// Checks that the record enables motions only where the chain allows them, and that its
     /// own motion has not expired.
     fn check_motions(&self, signed: &SignedRecord) -> Result<(), SeatChangeObjection> {
         let record = &signed.record;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use alloy_primitives::B256;
 use axolotl_common::{
-    ChainParams, Member, NodeId, PublicKey, VolumeId,
+    Member, NodeId, PublicKey, VolumeId,
     genesis::{GenesisDifference, GenesisDocument, GenesisError as DocumentError, GenesisTemplate},
     json,
     limits::check_execution_time,
@@ -63,9 +63,6 @@ pub struct TemplateFile {
     pub template: GenesisTemplate,
     /// The parameters of a chain formed from it, with a stand-in validator.
     pub provisional_spec: Arc<ChainSpec>,
-    /// The parameters of a new chain. Unlike those of `spec`, they have the oldest release that is
-    /// filled in when the chain forms.
-    pub new_chain_params: ChainParams,
     /// The standard contracts that the chain can have. These are all of them if the accounts are in
     /// memory, where contracts can be added, and otherwise those that the file has.
     pub available_standard_contracts: Vec<StandardContract>,
@@ -135,10 +132,10 @@ impl TemplateFile {
             findings.push(GenesisFieldIssue::Future { time, now }.at("timestamp"));
         }
 
-        let params = ChainParams {
-            oldest_allowed_release: template.oldest_release_of_new_chain(),
-            ..spec.initial_params
-        };
+        let old_fields = template.fields_for_old_releases();
+        findings.extend(old_fields.map(|field| GenesisFieldIssue::ForOldRelease.at(field)));
+
+        let params = spec.initial_params;
         if let Err(slow) = check_execution_time(&params, &spec.genesis.timing(&params)) {
             findings.push(GenesisFieldIssue::Slow(slow).at("gasLimit"));
         }
@@ -146,7 +143,6 @@ impl TemplateFile {
         Ok(Self {
             template,
             provisional_spec: spec,
-            new_chain_params: params,
             available_standard_contracts: alloc.map_or(standard_contracts::ALL.to_vec(), |alloc| {
                 alloc.standard_contracts.clone()
             }),

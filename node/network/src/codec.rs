@@ -169,11 +169,7 @@ impl From<PeerStatus> for WireStatus {
     fn from(status: PeerStatus) -> Self {
         // Truncate the version at a character boundary: the receiver refuses one that is too long.
         let mut version = status.software_version;
-        let end = (0..=MAX_VERSION_LEN)
-            .rev()
-            .find(|end| version.is_char_boundary(*end))
-            .unwrap_or(0);
-        version.truncate(end);
+        version.truncate(version.floor_char_boundary(MAX_VERSION_LEN));
 
         Self {
             chain_id: status.chain.id.0,
@@ -254,8 +250,7 @@ pub(crate) struct SyncRequest {
     pub(crate) state_part_request: Option<ByteBuf>,
     #[serde(rename = "pool", default, skip_serializing_if = "Option::is_none")]
     pub(crate) txpool_page_request: Option<ByteBuf>,
-    /// Whether the serving peer may send certificates that it has not verified. Earlier releases
-    /// hold only verified certificates, and ignore this field.
+    /// Whether the serving peer may send certificates that it has not verified.
     #[serde(
         rename = "unverified",
         default,
@@ -294,7 +289,7 @@ impl SyncRequest {
         }
     }
 
-    /// Asks for a page of the transaction pool. To earlier releases this is a request for no blocks.
+    /// Asks for a page of the transaction pool.
     pub(crate) fn pool(request: &[u8]) -> Self {
         Self {
             txpool_page_request: Some(ByteBuf::from(request)),
@@ -310,7 +305,8 @@ impl SyncRequest {
         }
     }
 
-    /// Returns how many items a request for `locked`, `receipts` or `snapshot` asks for.
+    /// Returns how many items a request for `locked`, `receipts` or `snapshot` asks for. A request
+    /// for a single item has a count of 0.
     pub(crate) fn items(&self) -> u32 {
         self.block_count.max(1)
     }

@@ -588,8 +588,8 @@ impl Network {
         Ok(items.pop())
     }
 
-    /// Asks a peer for a page of its transaction pool. Returns `None` if the peer runs a release
-    /// that does not serve its pool. The answer is unchecked.
+    /// Asks a peer for a page of its transaction pool. The answer is unchecked, and empty if the
+    /// peer sent no item.
     ///
     /// # Errors
     /// When there is no valid answer. If the peer is at fault, it has already been penalised.
@@ -597,10 +597,10 @@ impl Network {
         &self,
         peer: PublicKey,
         request: &[u8],
-    ) -> Result<Option<Bytes>, RequestError> {
+    ) -> Result<Bytes, RequestError> {
         let request = SyncRequest::pool(request);
         let mut items = self.request_items(peer, request, MIN_SYNC_SPEED).await?;
-        Ok(items.pop())
+        Ok(items.pop().unwrap_or_default())
     }
 
     async fn request_items(

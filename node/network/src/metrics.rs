@@ -31,20 +31,7 @@ impl NetworkMetrics {
     pub(crate) fn new(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         metrics.declare(&mut MetricCatalog::new(registry));
-        metrics.register_aliases(registry.sub_registry_with_prefix("network"));
         metrics
-    }
-
-    /// Registers the names of release 6eadb4c, which lack the prefix that a catalog requires.
-    fn register_aliases(&self, registry: &mut Registry) {
-        const HELP: &str = "Deprecated: use the same name with the prefix axolotl_";
-        registry.register("received", HELP, self.received_messages.clone());
-        registry.register("published", HELP, self.published_messages.clone());
-        registry.register("dropped", HELP, self.dropped_items.clone());
-        registry.register("faults", HELP, self.peer_faults.clone());
-        registry.register("bans", HELP, self.bans.clone());
-        registry.register("peers", HELP, self.peers.clone());
-        registry.register("dials", HELP, self.dials.clone());
     }
 
     fn declare(&self, catalog: &mut MetricCatalog<'_>) {

@@ -611,17 +611,6 @@ impl Peers {
             .all(|connection| now <= connection.alive_at() + DOUBTED_AFTER)
     }
 
-    /// Returns whether a peer switches its heartbeats to the relayed topic when it doubts one of
-    /// its connections. Release 0.5 relies on gossip announcements instead. That release is
-    /// recognised by its pings, which carry no process ID.
-    pub(crate) fn relays_in_doubt(&self, key: &PublicKey) -> bool {
-        self.by_key.get(key).is_some_and(|peer| {
-            peer.connections
-                .iter()
-                .all(|open| open.remote_process.is_some())
-        })
-    }
-
     /// Returns the peers that may connect now.
     pub(crate) fn all_admitted(&self, now: Instant) -> Vec<PublicKey> {
         self.by_key

@@ -5,8 +5,7 @@
 //! is no timeout here: the service closes a connection that shows no sign of life.
 //!
 //! This node's pings start with [`PROCESS_ID_PREFIX`] and a [`ProcessId`], so a peer can
-//! distinguish two connections of one process from two processes with the same key. Release 0.5
-//! sends only random bytes.
+//! distinguish two connections of one process from two processes with the same key.
 
 use std::{
     collections::VecDeque,

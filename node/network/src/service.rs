@@ -239,8 +239,8 @@ impl NetworkService {
         self.has_new_heartbeat = true;
 
         // Gossip announces only accepted messages to other peers. A direct heartbeat needs no
-        // announcement if its sender switches to the relayed topic when a connection is in doubt.
-        let verdict = if token.is_from_direct_topic && self.parts.peers.relays_in_doubt(&from) {
+        // announcement: its sender switches to the relayed topic when a connection is in doubt.
+        let verdict = if token.is_from_direct_topic {
             GossipValidation::Ignore
         } else {
             GossipValidation::Accept

@@ -130,8 +130,8 @@ impl Codec for SyncCodec {
         let read = self.message_codec.read_response(protocol, &mut stream);
         match transfer.abandoned.run_until_cancelled(read).await {
             Some(Ok(response)) => Ok((response, SyncTransfer::default())),
-            // Release 0.6 ends every stream after 12 s, also in the middle of an answer. Counting
-            // that as garbage would ban honest peers behind a slow line.
+            // A peer that stops or times out ends the stream in the middle of an answer. Counting
+            // that as garbage would ban honest peers.
             Some(Err(error)) if is_cut_off(&error) => Err(io::ErrorKind::TimedOut.into()),
             Some(Err(error)) => Err(error),
             None => Err(io::ErrorKind::ConnectionAborted.into()),

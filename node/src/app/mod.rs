@@ -136,13 +136,6 @@ async fn run_until_stopped(config: &Config, shutdown: CancellationToken) -> anyh
     let outcome = consensus.root_cause(outcome).await;
 
     listeners.readiness.send_replace(Readiness::Stopping);
-    let has_failed_on_full_disk = outcome
-        .as_ref()
-        .is_err_and(|error| is_disk_full(error, &config.data_dir));
-    if has_failed_on_full_disk {
-        services.send_last_heartbeat().await;
-    }
-
     shutdown.cancel();
     if outcome.is_ok() {
         tokio::join!(consensus.engine.hand_over(), services.drain());

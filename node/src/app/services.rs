@@ -28,8 +28,7 @@ use crate::{
     node::Node,
     pool_sync, progress, prune,
     registry_link::{
-        RegistryLink, full_disk, outlook::RegistryStatusPoller, peers::PeerList,
-        reports::ReportingContext,
+        RegistryLink, outlook::RegistryStatusPoller, peers::PeerList, reports::ReportingContext,
     },
     repair,
     resources::ResourceMeter,
@@ -277,11 +276,6 @@ impl Services {
     pub(super) async fn stop(&mut self) {
         self.tasks.shutdown().await;
     }
-
-    /// See [`full_disk::send_last_heartbeat`].
-    pub(super) async fn send_last_heartbeat(&self) {
-        full_disk::send_last_heartbeat(&self.node).await;
-    }
 }
 
 fn assemble_node(
@@ -310,7 +304,6 @@ fn assemble_node(
         keeps_all_state: config.state_history_and_indexes.is_archive(),
         data_dir: Arc::clone(data),
         catch_up_estimator: CatchUpEstimator::default(),
-        heartbeat_trigger: Arc::default(),
         block_progress: watch::Sender::default(),
         rpc_certificate_expiry: config
             .rpc_tls

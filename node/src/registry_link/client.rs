@@ -534,8 +534,7 @@ impl RegistryClient {
     /// Asks for the frontier after a registration or heartbeat has failed with `error`. Without it,
     /// a refused validator on an old disk would sign where the chain has moved on.
     ///
-    /// Returns `None` if the registry is unreachable, runs release 0.6, or knows no seat of this
-    /// key.
+    /// Returns `None` if the registry is unreachable, or knows no seat of this key.
     pub(super) async fn frontier_after(
         &self,
         error: &RegistryCallError,

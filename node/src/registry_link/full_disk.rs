@@ -3,20 +3,12 @@
 //! The registry sees no exit code of a node that was started by hand. The node's later starts may
 //! fail at their first write, long before they register, so the report needs nothing but the key.
 
-use std::time::Duration;
-
 use axolotl_service::password;
 use axolotl_storage::DataDir;
 use tokio::task::block_in_place;
 
 use super::RegistryClient;
-use crate::{
-    config::{Config, RegistrySettings},
-    node::Node,
-};
-
-/// Time that a last heartbeat gets to reach the registry.
-const LAST_HEARTBEAT_GRACE_PERIOD: Duration = Duration::from_millis(500);
+use crate::config::{Config, RegistrySettings};
 
 /// Reports the exit to the registry, if the node has one. Writes nothing.
 pub(crate) async fn report_exit(config: &Config) {
@@ -34,12 +26,4 @@ async fn send_report(config: &Config, registry: &RegistrySettings) -> anyhow::Re
 
     let client = RegistryClient::new(&registry.url, key, registry.join_token_file.clone())?;
     Ok(client.report_full_disk().await?)
-}
-
-/// Sends a heartbeat with the free space, which is all that a registry of release 0.6 understands.
-/// The task that sends heartbeats must still be running.
-pub(crate) async fn send_last_heartbeat(node: &Node) {
-    node.resource_meter.expire();
-    node.heartbeat_trigger.notify_one();
-    tokio::time::sleep(LAST_HEARTBEAT_GRACE_PERIOD).await;
 }

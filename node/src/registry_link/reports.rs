@@ -22,11 +22,10 @@ use super::{
     PresenceUpdate, RegistryClient, RegistryLink, RegistryPresence,
     control::{self, DirectiveContext, LastDirective},
     directives::{DIRECTIVE_RECORD, DirectiveExecutor},
-    full_disk,
     peers::PeerList,
     readers,
 };
-use crate::{node::Node, resources::is_disk_full, tasks::Tasks, ticks};
+use crate::{node::Node, tasks::Tasks, ticks};
 
 /// How many updates, and how many directives, can be queued. Further updates are dropped, and
 /// further directives wait in the control stream.
@@ -66,7 +65,7 @@ impl RegistryLink {
         let (epoch_ends_sender, epoch_ends_receiver) = watch::channel(Vec::new());
         let (admission_sender, mut admission_receiver) = watch::channel(false);
         let node = Arc::clone(&report.node);
-        let heartbeat_trigger = Arc::clone(&node.heartbeat_trigger);
+        let heartbeat_trigger = Arc::new(Notify::new());
         let label = node.label.clone();
 
         tasks.spawn(store_labels(
@@ -176,13 +175,7 @@ impl RegistryLink {
         }
 
         while let Some(ended) = tasks.join_next().await {
-            if let Err(error) = ended? {
-                // Returning ends the heartbeats, so the last one has to be sent first.
-                if is_disk_full(&error, report.node.data_dir.path()) {
-                    full_disk::send_last_heartbeat(&report.node).await;
-                }
-                return Err(error);
-            }
+            ended??;
         }
         Ok(())
     }
@@ -259,17 +252,17 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         recently_ended_halt: past_halt,
         tls_expires_unix_s: tls_expiry
             .and_then(|end| Some(end.duration_since(SystemTime::UNIX_EPOCH).ok()?.as_secs())),
-        txpools_copied_up_to_epoch: Some(pool_epoch),
-        state_history: Some(StateHistoryReport {
+        txpools_copied_up_to_epoch: pool_epoch,
+        state_history: StateHistoryReport {
             oldest_readable_state_height: status.oldest_state_height,
             initial_state_height: node.chain.first_state(),
-        }),
+        },
         node_id: node.label(),
         node_start_count: node.incarnation,
         sequence_number: seq,
         height: status.height,
         oldest_held_block: node.chain.oldest_block(),
-        configured_oldest_block: Some(node.lowest_height_to_hold()),
+        configured_oldest_block: node.lowest_height_to_hold(),
         // Read this after `oldest_block`: backfill marks blocks before it counts them as held.
         damaged_block_ranges: node.unusable_blocks(),
         epoch: head.next_block_validators.epoch(),
@@ -289,7 +282,7 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         catch_up_progress: node.catching_up(),
         resource_usage: node.resource_meter.read(),
         last_commit_age_ms: status.last_commit_age_ms,
-        commit_stats: Some(node.commit_meter.take_report(std::time::Instant::now())),
+        commit_stats: node.commit_meter.take_report(std::time::Instant::now()),
         is_voting: status.is_voting,
         unfit_to_vote_reason: status.unfit_to_vote_reason,
         sealed_epoch: status.sealed_epoch,

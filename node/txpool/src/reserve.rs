@@ -71,8 +71,8 @@ impl ClientReserve {
     }
 }
 
-/// Counts a connection that names nobody as one of its own clients. It may be a gateway of release
-/// 0.6, whose shared requests must leave places for the clients that it names.
+/// Counts a connection that names nobody as one of its own clients. Otherwise a direct client
+/// would get the larger share of a proxy.
 fn below_connection(client: ClientPath) -> ClientPath {
     if client.hops().len() < HOLDER_HOPS {
         client.unnamed_clients()

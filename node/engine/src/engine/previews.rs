@@ -23,7 +23,6 @@ use bytes::Bytes;
 /// The first byte of a whole preview. The encoded block follows.
 const TAG_WHOLE: u8 = 15;
 /// The first byte of a part. Its index, a flag for the last part, and the encoded block follow.
-/// Release 0.6 ignores this tag as a message of a newer release; it bans a peer for one above 15.
 const TAG_PART: u8 = 11;
 const _: () = assert!(MAX_PREVIEW_PARTS <= 1 << u8::BITS && MAX_FRAME_BYTES <= PREVIEW_FRAME_BYTES);
 

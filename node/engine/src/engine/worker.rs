@@ -632,7 +632,7 @@ impl BlockWorker {
     /// the block log gets no prevote.
     ///
     /// A block that a quorum supports passes regardless: the estimate of its size has a margin, and
-    /// validators may have locked it under release 0.1.
+    /// a stored lock may be on a block that was never checked for its size.
     fn verdict_on_valid_block(
         &self,
         executed: &ExecutedBlock,

@@ -1,8 +1,8 @@
 //! Fetches the [failures](axolotl_ledger::failures) of blocks that this node did not execute.
 //!
 //! The *failures* of a block say why its failed transactions failed. No header commits to them, so
-//! they cannot be verified, and validators are asked before other peers. A peer lacks the failures
-//! of the blocks that it stored while it ran an earlier release.
+//! they cannot be verified, and validators are asked before other peers. A peer may lack the
+//! failures of old blocks.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -135,7 +135,7 @@ impl RevertReasonFetch {
             let answer = retry_while_declined(|| source.state(request.clone().into())).await?;
             let block_failures = match answer.and_then(|bytes| borsh::from_slice(&bytes).ok()) {
                 Some(SnapshotAnswer::Failures(list)) if !list.is_empty() => list,
-                // The source runs a release that serves no failures, or its answer is unusable.
+                // The source serves no failures, or its answer is unusable.
                 _ => return Ok(()),
             };
 

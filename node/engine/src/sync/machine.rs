@@ -183,8 +183,8 @@ impl SyncPeer {
     }
 
     /// Sizes the next requests by one that has ended after `duration`, and concerned `block_count`
-    /// blocks. Short requests keep the tip moving on a slow line, and release 0.6 breaks off an
-    /// answer that takes 12 s.
+    /// blocks. Short requests keep the tip moving on a slow line, and lose little if an
+    /// answer is cut off.
     fn resize_requests(&mut self, duration: Duration, block_count: u64) {
         if duration >= OVERDUE_AGE {
             let halved = (block_count / 2).max(1);

@@ -132,9 +132,7 @@ async fn fetch_all_pages(
 ) -> Result<(), PoolSyncError> {
     let mut next_cursor = Some(PoolPageCursor::default());
     while let Some(cursor) = next_cursor {
-        let Some(page) = timeout(PAGE_TIMEOUT, fetch_page(handle, peer, cursor)).await?? else {
-            break;
-        };
+        let page = timeout(PAGE_TIMEOUT, fetch_page(handle, peer, cursor)).await??;
         next_cursor = page.next_cursor;
 
         let handle = handle.clone();
@@ -147,19 +145,15 @@ async fn fetch_all_pages(
 }
 
 /// Fetches a page, and waits until this node has the state against which to check the page.
-/// Returns `None` if the peer runs a release that does not serve its pool.
 async fn fetch_page(
     handle: &TransactionGossip,
     peer: PublicKey,
     cursor: PoolPageCursor,
-) -> Result<Option<PoolPage>, PoolSyncError> {
+) -> Result<PoolPage, PoolSyncError> {
     let request = alloy_rlp::encode(cursor);
-    let Some(answer) =
+    let answer =
         retry_while_declined(|| into_source_future(handle.network.request_pool(peer, &request)))
-            .await?
-    else {
-        return Ok(None);
-    };
+            .await?;
     let page = decode_page(&answer).ok_or(PoolSyncError::Malformed)?;
 
     // Wait until this node's chain has reached the peer's height. Checked against an older state,
@@ -171,7 +165,7 @@ async fn fetch_page(
             .await
             .map_err(|_| PoolSyncError::Stopping)?;
     }
-    Ok(Some(page))
+    Ok(page)
 }
 
 /// Decodes a page. Returns `None` if it is malformed or exceeds a limit.

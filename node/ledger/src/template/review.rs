@@ -89,6 +89,8 @@ pub enum GenesisFieldIssue {
     Misplaced,
     /// The field occurs twice.
     Repeated,
+    /// The field asks for a chain that a release before 0.7 can run.
+    ForOldRelease,
     /// Block 0 lies in the future.
     Future {
         /// The timestamp of block 0, in Unix seconds.
@@ -158,6 +160,9 @@ impl fmt::Display for GenesisFinding {
             ),
             (GenesisFieldIssue::Misplaced, _) => f.write_str("has no effect there; `axolotl` belongs at the top level"),
             (GenesisFieldIssue::Repeated, _) => f.write_str("appears twice; keep one"),
+            (GenesisFieldIssue::ForOldRelease, _) => {
+                f.write_str("asks for a release before 0.7, which cannot run a new chain; delete the field")
+            }
             (GenesisFieldIssue::Future { time, now }, _) => write!(
                 f,
                 "is in the future ({time}; now it is {now}), so no block could follow; it counts seconds, not milliseconds"

@@ -33,6 +33,24 @@ fn our_own_template_has_no_findings() {
 }
 
 #[test]
+fn a_field_for_an_old_release_is_refused_only_for_a_new_chain() {
+    for (path, old, current) in [
+        ("axolotl.compactStorage", json!(false), json!(true)),
+        ("axolotl.oldestRelease", json!("0.6"), json!("0.7")),
+    ] {
+        assert_eq!(read(&with(path, current)).for_new_chain(), Ok(Vec::new()));
+
+        let file = read(&with(path, old));
+        let refusal = GenesisFieldIssue::ForOldRelease.at(path);
+        assert_eq!(
+            file.for_new_chain(),
+            Err(TemplateError::Refused(vec![refusal]))
+        );
+        assert_eq!(file.differences(&file.provisional_spec.genesis), []);
+    }
+}
+
+#[test]
 fn genesis_fields_of_other_clients_are_translated_to_their_axolotl_equivalents() {
     assert_eq!(
         read(&with("gaslimit", json!("9000000")))

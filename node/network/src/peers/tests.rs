@@ -506,18 +506,19 @@ fn one_side_closes_the_second_connection_to_one_process_while_the_first_one_work
     assert_eq!(closed((low, high), same, lately), [connection(2)]);
     assert_eq!(closed((high, low), same, lately), []);
     assert_eq!(closed((low, high), [Some(7), Some(8)], lately), [], "twins");
-    assert_eq!(closed((low, high), [None; 2], lately), [], "release 0.5");
+    assert_eq!(
+        closed((low, high), [None; 2], lately),
+        [],
+        "unknown processes"
+    );
     assert_eq!(closed((low, high), same, start), [], "it may be dead");
     assert_eq!(closed((low, high), same, start + SECOND), []);
 }
 
 #[test]
-fn a_peer_without_a_process_id_counts_as_release_0_5_and_a_late_validator_as_unheard() {
+fn a_late_validator_counts_as_unheard() {
     let start = Instant::now();
-    let mut peers = answering(start);
-    assert!(!peers.relays_in_doubt(&key(1)));
-    peers.set_process(&key(1), connection(1), ProcessId([7; 8]));
-    assert!(peers.relays_in_doubt(&key(1)));
+    let peers = answering(start);
     assert!(peers.hears_all_validators(start + HEARTBEAT_LATE + TICK));
     assert!(!peers.hears_all_validators(start + DOUBTED_AFTER + TICK));
 }

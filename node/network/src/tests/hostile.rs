@@ -258,7 +258,6 @@ async fn still_serves(mut victim: Node) {
     }
 }
 
-/// Release 0.5 has the library's ping, as this peer does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pings_interoperate_with_the_libp2p_behaviour() {
     let node = Node::start(1).await;

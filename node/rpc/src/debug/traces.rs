@@ -37,19 +37,10 @@ use crate::{
 
 /// How many blocks back geth looks for a state by default. Only the error message uses it.
 const DEFAULT_REEXEC: u64 = 128;
-/// The length of the longest duration that Go prints, `2562047h47m16.854775807s`. The limit also
-/// avoids a panic of `humantime` on a sum of exactly 2^64 seconds, which takes more digits.
-const MAX_DURATION_BYTES: usize = 24;
 
-/// Parses a duration such as `1m30s`.
+/// Parses a duration such as `1m30s`. The error is that of geth.
 fn parse_duration(text: &str) -> Result<Duration, RpcError> {
-    let parsed = if text.len() <= MAX_DURATION_BYTES {
-        humantime::parse_duration(text).ok()
-    } else {
-        None
-    };
-
-    parsed.ok_or_else(|| {
+    axolotl_userfile::value::duration(text).map_err(|_| {
         let text: String = text.chars().take(64).collect();
         RpcError::server(format!("time: invalid duration {text:?}"))
     })
@@ -423,5 +414,29 @@ impl TracedCall {
         )
         .map_err(|error| trace_error(rpc, view, &memory, error))?;
         Ok(TracerOutput::new(rpc, trace, diff, &memory))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timeout_is_read_as_go_prints_it() {
+        for (text, expected) in [
+            ("0s", Some(Duration::ZERO)),
+            ("1.5µs", Some(Duration::from_nanos(1_500))),
+            ("20ms", Some(Duration::from_millis(20))),
+            ("1m30s", Some(Duration::from_secs(90))),
+            (
+                "2562047h47m16.854775807s",
+                Some(Duration::from_nanos(i64::MAX.unsigned_abs())),
+            ),
+            ("5", None),
+            ("-5s", None),
+            ("18446744073709551615s1000000000ns", None),
+        ] {
+            assert_eq!(parse_duration(text).ok(), expected, "{text}");
+        }
     }
 }

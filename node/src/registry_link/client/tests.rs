@@ -318,12 +318,12 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
             block_damage: None,
             recently_ended_halt: None,
             epoch_end_certificates: Vec::new(),
-            configured_oldest_block: None,
+            configured_oldest_block: Height(0),
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expires_unix_s: None,
             pending_governance_proposal: None,
-            txpools_copied_up_to_epoch: None,
-            state_history: None,
+            txpools_copied_up_to_epoch: Epoch(0),
+            state_history: Default::default(),
             is_data_directory_lost: false,
             is_archive_node: false,
             params: None,
@@ -334,7 +334,7 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
             catch_up_progress: None,
             resource_usage: None,
             last_commit_age_ms: None,
-            commit_stats: None,
+            commit_stats: Default::default(),
             is_voting: false,
             unfit_to_vote_reason: None,
             sealed_epoch: None,
@@ -399,12 +399,12 @@ async fn a_trigger_sends_a_heartbeat_ahead_of_schedule() {
             block_damage: None,
             recently_ended_halt: None,
             epoch_end_certificates: Vec::new(),
-            configured_oldest_block: None,
+            configured_oldest_block: Height(0),
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expires_unix_s: None,
             pending_governance_proposal: None,
-            txpools_copied_up_to_epoch: None,
-            state_history: None,
+            txpools_copied_up_to_epoch: Epoch(0),
+            state_history: Default::default(),
             is_data_directory_lost: false,
             is_archive_node: false,
             params: None,
@@ -415,7 +415,7 @@ async fn a_trigger_sends_a_heartbeat_ahead_of_schedule() {
             catch_up_progress: None,
             resource_usage: None,
             last_commit_age_ms: None,
-            commit_stats: None,
+            commit_stats: Default::default(),
             is_voting: true,
             unfit_to_vote_reason: None,
             sealed_epoch: None,
@@ -727,6 +727,31 @@ mod system {
         let outcome = tokio::time::timeout(Duration::from_secs(30) + DEADLINE, registering).await;
         assert!(outcome.unwrap().unwrap().is_none());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_that_is_too_old_fails_its_start_with_the_registrys_message() {
+    let refuse = async || {
+        let problem = Problem {
+            type_uri: "about:blank".to_owned(),
+            title: "Conflict".to_owned(),
+            status: 409,
+            code: "release_too_old".to_owned(),
+            data: None,
+            detail: "upgrade this node".to_owned(),
+            signed_stop_order: None,
+        };
+        (StatusCode::CONFLICT, Json(problem))
+    };
+    let client = refusing(503, Router::new().route("/register", post(refuse))).await;
+
+    let shutdown = CancellationToken::new();
+    let registering = register_until_genesis(&client, request(), |_| {}, &shutdown);
+    let outcome = tokio::time::timeout(DEADLINE, registering).await.unwrap();
+    assert_eq!(
+        outcome.unwrap_err().to_string(),
+        "the registry refused the request (409): upgrade this node"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -25,3 +25,8 @@ fn the_wire_encoding_of_a_page_of_pool_transactions_does_not_change() {
         assert_eq!(alloy_rlp::decode_exact(encoded), Ok(page));
     }
 }
+
+#[test]
+fn an_empty_answer_is_no_page() {
+    assert_eq!(decode_page(&[]), None);
+}

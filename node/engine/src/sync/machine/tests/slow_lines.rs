@@ -7,8 +7,8 @@ use super::*;
 const STEP: Duration = Duration::from_millis(100);
 /// A speed that limits nothing, in bytes per second.
 const UNLIMITED: u64 = 1 << 30;
-/// Time after which release 0.6 breaks off an answer.
-const OLD_STREAM_TIMEOUT: Duration = Duration::from_secs(12);
+/// Time after which an impatient peer breaks off an answer.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(12);
 
 /// An answer that is under way.
 struct Answer {
@@ -180,7 +180,7 @@ proptest! {
             peer_speeds: vec![UNLIMITED; peer_count],
             block_bytes,
             head: 20_000_000 / block_bytes,
-            stream_timeout: OLD_STREAM_TIMEOUT,
+            stream_timeout: CUT_OFF_AFTER,
         };
         prop_assert!(scenario.catches_up_within(3 * scenario.time_at(line_speed)));
     }
