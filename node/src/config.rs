@@ -48,7 +48,7 @@ pub use traces::TraceSettings;
 use history::{HistoryBlocksArg, StateHistoryArg};
 
 /// The range of values that interval and timeout settings accept.
-const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::from_secs(86_400);
+const INTERVALS: RangeInclusive<Duration> = Duration::from_millis(50)..=Duration::from_hours(24);
 const SYNC_MODES: [(&str, SyncMode); 3] = [
     ("auto", SyncMode::Auto),
     ("full", SyncMode::Full),

@@ -40,7 +40,7 @@ use crate::{
 
 /// How long repaired damage is reported. A repair takes only moments, but the disk still needs
 /// attention afterwards.
-const DAMAGE_TTL: Duration = Duration::from_secs(3_600);
+const DAMAGE_TTL: Duration = Duration::from_hours(1);
 /// Most ranges of unusable blocks in a heartbeat.
 const MAX_GAPS: usize = 32;
 

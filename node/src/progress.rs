@@ -11,7 +11,7 @@ use crate::ticks;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a halt is reported after its end.
-const PAST_HALT_TTL: Duration = Duration::from_secs(600);
+const PAST_HALT_TTL: Duration = Duration::from_mins(10);
 
 /// The result of the last check.
 #[derive(Clone, Debug, Default)]

@@ -25,7 +25,7 @@ use crate::{config::BlockRetention, history::HistoryRequest, node::Node};
 
 /// The interval of pruning by `HISTORY_BLOCKS`. Blocks are dropped in segments of 256 MiB, which
 /// take at least minutes to fill.
-const PRUNE_INTERVAL: Duration = Duration::from_secs(60);
+const PRUNE_INTERVAL: Duration = Duration::from_mins(1);
 /// The interval at which the data directory is measured if there is a budget. It is short because
 /// backfill overshoots the budget by what it writes between two measurements.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);

@@ -22,7 +22,7 @@ use tokio::time::timeout;
 /// First pause before the peers are asked again for a block that none of them provided.
 const FIRST_RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// The pause between retries doubles up to this limit.
-const MAX_RETRY_PAUSE: Duration = Duration::from_secs(60);
+const MAX_RETRY_PAUSE: Duration = Duration::from_mins(1);
 /// Interval at which the sources are asked for lost receipts.
 const RECEIPTS_INTERVAL: Duration = Duration::from_secs(5);
 /// Pause between requests for receipts, because a peer bans a node that exceeds its rate limit.

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 /// The longest delay between startup and the first pass. With a full interval instead, a node that
 /// is restarted every day might never be checked.
-const MAX_FIRST_PASS_DELAY: Duration = Duration::from_secs(600);
+const MAX_FIRST_PASS_DELAY: Duration = Duration::from_mins(10);
 /// Bytes that are read before the next pause.
 const BATCH_BYTES: usize = 1 << 20;
 /// Pause between two batches. It limits reading to 4 MiB per second, which takes a few per cent of

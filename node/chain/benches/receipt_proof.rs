@@ -1,6 +1,6 @@
 //! A receipt proof across 1,000 replacements among four validators:
 //! `cargo bench -p axolotl-chain --bench receipt_proof`.
-#![allow(clippy::unwrap_used, missing_docs, reason = "as in tests")]
+#![allow(clippy::unwrap_used, reason = "as in tests")]
 
 use std::time::Instant;
 

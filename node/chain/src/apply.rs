@@ -23,7 +23,6 @@ pub enum ImportRejection {
     /// A record that precedes or adopts the block is not valid on this chain.
     #[error("a record of block {height}: {cause}")]
     Record {
-        /// Height of the block.
         height: Height,
         /// Fault of the record.
         cause: RecordRejection,
@@ -34,7 +33,6 @@ pub enum ImportRejection {
     /// The certificate is not valid.
     #[error("certificate of height {height}: {cause}")]
     Certificate {
-        /// Height of the block.
         height: Height,
         /// Fault of the certificate.
         cause: CertificateError,
@@ -47,7 +45,6 @@ pub enum ImportRejection {
     Undecodable {
         /// Height that the certificate names.
         height: Height,
-        /// Cause.
         cause: Box<BlockError>,
     },
     /// The block is invalid.
@@ -55,7 +52,6 @@ pub enum ImportRejection {
     Invalid {
         /// Height that the certificate names.
         height: Height,
-        /// Cause.
         cause: Box<InvalidBlock>,
     },
 }

@@ -62,9 +62,7 @@ pub enum DumpError {
     /// A block fails when it is executed again.
     #[error("block {height} cannot be replayed: {why}; use the newest release, or another node")]
     Replay {
-        /// Height of the block.
         height: Height,
-        /// Cause.
         why: Box<ExecutionError>,
     },
     /// The dumped accounts do not add up to the state of the head.

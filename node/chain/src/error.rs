@@ -22,11 +22,9 @@ pub enum StorageError {
     /// A block is damaged in the log, and must be fetched from peers: see [`super::BlockLogScrub`].
     #[error("block {height} is damaged in the block log at position {block_log_offset}: {why}")]
     Damaged {
-        /// Height of the block.
         height: Height,
         /// Position in the block log; 0 when it is not known.
         block_log_offset: u64,
-        /// Cause.
         why: BlockRecordFault,
     },
     /// The data directory holds another chain.
@@ -43,7 +41,6 @@ pub enum StorageError {
     /// The parent of a block is not the tip.
     #[error("block {height} does not extend the tip {tip}")]
     NotOnTip {
-        /// Height of the block.
         height: Height,
         /// Height of the tip.
         tip: Height,
@@ -53,20 +50,10 @@ pub enum StorageError {
         "block {height} of the block log cannot be replayed: {why}; it was written by a different release, or the disk is \
          faulty: roll back to the previous release, or, if the chain runs without this node, give it a new data directory"
     )]
-    Replay {
-        /// Height of the block.
-        height: Height,
-        /// Cause.
-        why: ReplayFault,
-    },
+    Replay { height: Height, why: ReplayFault },
     /// Bytes that were offered for a damaged block are not that block.
     #[error("not block {height} of this chain: {why}")]
-    Repair {
-        /// Height of the block.
-        height: Height,
-        /// Cause.
-        why: RepairFault,
-    },
+    Repair { height: Height, why: RepairFault },
 }
 
 /// Why the process must end: the contents of the disk are unknown (disk full, failed write or
@@ -119,12 +106,7 @@ pub enum FatalFault {
     #[error(
         "{path} is damaged: {source}; this node has acknowledged its contents: keep the directory, and give the node a new one"
     )]
-    DamagedDraft {
-        /// The file.
-        path: PathBuf,
-        /// Cause.
-        source: io::Error,
-    },
+    DamagedDraft { path: PathBuf, source: io::Error },
 }
 
 /// Why a state store is unusable. It can be rebuilt from the block log.
@@ -265,7 +247,6 @@ pub enum StateUnavailable {
     /// The block does not exist yet.
     #[error("block {requested_height} does not exist yet; the head is {head}")]
     Future {
-        /// Height asked for.
         requested_height: Height,
         /// Height of the head.
         head: Height,
@@ -276,7 +257,6 @@ pub enum StateUnavailable {
          never had earlier state; ask an archive node"
     )]
     NeverHeld {
-        /// Height asked for.
         requested_height: Height,
         /// Height of the first state.
         first_held_state: Height,
@@ -287,7 +267,6 @@ pub enum StateUnavailable {
          {head}; ask an archive node, or set STATE_HISTORY"
     )]
     Pruned {
-        /// Height asked for.
         requested_height: Height,
         /// Oldest height whose state is kept.
         oldest_kept_state: Height,
@@ -299,10 +278,7 @@ pub enum StateUnavailable {
         "proof for block {requested_height} is not available: too many accounts have changed since; ask for a \
          newer block"
     )]
-    Unprovable {
-        /// Height asked for.
-        requested_height: Height,
-    },
+    Unprovable { requested_height: Height },
     /// The state cannot be read.
     #[error(transparent)]
     State(#[from] StateError),

@@ -55,25 +55,19 @@ pub enum EpochTransitionFault {
     /// The certificate is invalid.
     #[error("certificate of block {height}: {why}")]
     Certificate {
-        /// Height of the block.
         height: Height,
-        /// Cause.
         why: CertificateError,
     },
     /// The planned record that the block carries cannot begin an epoch there.
     #[error("the record in block {height}: {why}")]
     Planned {
-        /// Height of the block.
         height: Height,
-        /// Cause.
         why: Box<PlannedRecordFault>,
     },
     /// A record that takes effect between blocks is invalid at this point of the chain.
     #[error("a record ahead of block {height}, or adopting it: {why}")]
     Record {
-        /// Height of the block.
         height: Height,
-        /// Cause.
         why: Box<RecordRejection>,
     },
 }

@@ -12,9 +12,7 @@ use axolotl_ledger::read_header;
 /// A block that an operator knows to belong to the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrustedBlock {
-    /// Height of the block.
     pub height: Height,
-    /// Hash of the block.
     pub hash: B256,
 }
 

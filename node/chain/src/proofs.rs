@@ -35,7 +35,6 @@ pub struct AccountProof {
 /// A slot with the proof of its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SlotProof {
-    /// The slot.
     pub slot: U256,
     /// The slot's value. If it was never set, this is zero, and the proof shows that.
     pub value: U256,

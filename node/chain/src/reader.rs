@@ -29,9 +29,7 @@ pub(super) const MAX_SMALL_BLOCK_TRANSACTIONS: usize = 8;
 /// The position of a log in its block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogPosition {
-    /// Index of its transaction.
     pub transaction_index: usize,
-    /// Hash of its transaction.
     pub transaction_hash: B256,
     /// Index among all logs of the block.
     pub log_index: u64,

@@ -29,7 +29,6 @@ const MAX_SEARCHED_BLOCKS: usize = 4_096;
 /// A block with its proof and results, as a peer or a backup supplies it: not yet verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnverifiedBlock {
-    /// The encoded block.
     pub encoded_block: Bytes,
     /// Proof that the block is final.
     pub proof: FinalityProof,

@@ -24,10 +24,10 @@ use super::{Chain, RawBlock, StorageError, priority::at_low_priority};
 /// can serve this many joiners without slowing the chain down.
 const MAX_SERVED_CHECKPOINTS: usize = 8;
 /// How long a checkpoint is served after its last request, so that a restarted joiner can resume.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// How long a checkpoint is served at most, unless an approved node is downloading it. A state of
 /// 10 million accounts takes a few minutes.
-const SERVED_CHECKPOINT_TTL: Duration = Duration::from_secs(30 * 60);
+const SERVED_CHECKPOINT_TTL: Duration = Duration::from_mins(30);
 /// Limit on the gas above the last checkpoint that a joiner is left to execute: 2,000 transfers.
 /// Writing a newer checkpoint is much faster, because the joiner must verify every signature.
 pub(super) const MAX_REPLAYED_GAS: u64 = 42_000_000;
@@ -105,7 +105,6 @@ pub struct ServedBlock {
     /// A target block instead comes with the records directly above it, if there are any. They name
     /// the block as their base, and so prove it in an epoch that has no block yet.
     pub epoch_records: Vec<SignedRecord>,
-    /// The encoded block.
     pub encoded_block: Vec<u8>,
     /// Proof of finality.
     pub proof: FinalityProof,

@@ -125,7 +125,6 @@ pub struct SnapshotContents {
     pub height: Height,
     /// Hash of that block.
     pub block_hash: B256,
-    /// Root of the state.
     pub state_root: B256,
     /// Number of accounts.
     pub accounts: u64,

@@ -68,7 +68,6 @@ pub enum StateSyncFault {
         "block {height} is from epoch {block_epoch}, but epoch {newest_known_epoch} is in force"
     )]
     OldEpoch {
-        /// Height of the block.
         height: Height,
         /// Epoch that proves the block.
         block_epoch: Epoch,
@@ -97,7 +96,6 @@ impl StateSyncFault {
 struct SavedStateSyncProgress {
     /// Height of the target block.
     target_height: u64,
-    /// Hash of the target block.
     target_block_hash: [u8; 32],
     /// The peer that serves the state.
     serving_peer: Option<PublicKey>,
@@ -242,7 +240,6 @@ impl StateSyncEpochWalk {
 pub struct StateSyncDownload {
     /// The finished walk, whose tip is the target block.
     finished_epoch_walk: StateSyncEpochWalk,
-    /// The target block.
     target_block: Block,
     /// The encoded target block, with its verified proof and records.
     encoded_target_block: RawBlock,
@@ -250,7 +247,6 @@ pub struct StateSyncDownload {
     target_block_epoch: Epoch,
     /// The target block's receipts; `None` if the source has lost them.
     target_block_receipts: Option<Vec<Receipt>>,
-    /// Path of the download store.
     download_store_path: PathBuf,
     writer: StateSyncWriter,
     state_download: Download,

@@ -35,7 +35,7 @@ use crate::*;
 fn options(checkpoint_blocks: u64) -> StorageOptions {
     StorageOptions {
         blocks_per_checkpoint: checkpoint_blocks,
-        checkpoint_interval: Duration::from_secs(3_600),
+        checkpoint_interval: Duration::from_hours(1),
         ..StorageOptions::default()
     }
 }

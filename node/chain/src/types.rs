@@ -75,7 +75,7 @@ impl Default for StorageOptions {
             blocks_per_checkpoint: 1_024,
             checkpoint_interval: Duration::from_secs(30),
             max_overlay_bytes: MIN_OVERLAY_BYTES,
-            state_history: StateHistoryRetention::Time(Duration::from_secs(30 * 60)),
+            state_history: StateHistoryRetention::Time(Duration::from_mins(30)),
             should_index_by_address: None,
             min_blocks_for_state_sync: None,
             block_log_segment_bytes: BLOCK_LOG_OPTIONS.max_segment_bytes,
@@ -146,9 +146,7 @@ pub struct ReplayProgress {
 /// The last block of the chain, and the validators that govern the next one.
 #[derive(Clone, Debug)]
 pub struct Head {
-    /// Header of the block.
     pub header: Header,
-    /// Hash of the block.
     pub hash: B256,
     /// The certificate that made the block final. `None` for the genesis block, for a block that a
     /// record adopted, and for a block that is damaged in the log.
@@ -177,9 +175,7 @@ impl Head {
 /// A decoded block, with its receipts and proof.
 #[derive(Clone, Debug)]
 pub struct StoredBlock {
-    /// The block.
     pub block: Block,
-    /// Hash of the block.
     pub hash: B256,
     /// Receipts of its transactions, in their order.
     pub receipts: Vec<Receipt>,
@@ -196,7 +192,6 @@ pub struct RawBlock {
     /// The recovery and forced records that took effect between the parent and this block, in
     /// order. The block whose state is served for state sync has those above it, if there are any.
     pub epoch_records: Vec<Arc<SignedRecord>>,
-    /// The encoded block.
     pub encoded_block: Bytes,
     /// Proof of finality.
     pub proof: FinalityProof,
@@ -261,7 +256,6 @@ impl RawBlock {
 /// Sizes of the chain's parts, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChainStats {
-    /// Height of the head.
     pub head_height: u64,
     /// Height of the last checkpoint.
     pub checkpoint_height: u64,
@@ -275,7 +269,6 @@ pub struct ChainStats {
     pub cached_blocks: usize,
     /// Approximate memory of the blocks in the block cache.
     pub cached_block_bytes: usize,
-    /// Bytes of the block log.
     pub block_log_bytes: u64,
 }
 

@@ -44,7 +44,6 @@ const CONNECTED_SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The latest vote that has arrived from one validator of the current epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastReceivedVote {
-    /// The validator.
     pub validator: PublicKey,
     /// Highest height at which the validator has voted, capped at the current height. Until its
     /// first vote arrives, this is one below the height at which this node started to track it.
@@ -61,9 +60,7 @@ pub struct LastReceivedVote {
 /// The last vote that this node signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastSignedVote {
-    /// Epoch of the vote.
     pub epoch: Epoch,
-    /// Height of the vote.
     pub height: Height,
     /// When this node first signed at that height.
     pub signed_at: Now,

@@ -96,7 +96,6 @@ pub enum Effect {
     Heartbeat(Box<SignedHeartbeat>),
     /// Set a timer, replacing any timer with the same ID.
     SetTimer {
-        /// The timer.
         id: TimerId,
         /// Time from now until the timer fires.
         after: Duration,
@@ -106,7 +105,6 @@ pub enum Effect {
     /// Build a block on top of the chain, and answer with [`crate::Input::BlockBuilt`]. If no
     /// answer comes, the only consequence is that the round fails.
     BuildBlock {
-        /// Height of the block.
         height: Height,
         /// Round in which the block will be proposed.
         round: Round,
@@ -122,20 +120,16 @@ pub enum Effect {
     },
     /// Stop building the block for this round. An answer is optional.
     CancelBuild {
-        /// Height of the block.
         height: Height,
         /// Round for which the block was requested.
         round: Round,
     },
     /// Execute a proposed block, and answer with [`crate::Input::BlockChecked`].
     CheckBlock {
-        /// Height of the block.
         height: Height,
         /// Round in which the block was proposed.
         round: Round,
-        /// Hash of the block.
         block: Hash,
-        /// The encoded block.
         block_bytes: Bytes,
         /// The builder that the header names. The driver has already checked that it is a validator
         /// of the epoch and, unless the block is proposed again, that it is the proposer.
@@ -146,19 +140,9 @@ pub enum Effect {
         time_limit: Option<Duration>,
     },
     /// Remove the time limit of the running execution, because a quorum now supports the block.
-    LiftCheckLimit {
-        /// Height of the block.
-        height: Height,
-        /// Hash of the block.
-        block: Hash,
-    },
+    LiftCheckLimit { height: Height, block: Hash },
     /// Stop executing this block. An answer is optional.
-    CancelCheck {
-        /// Height of the block.
-        height: Height,
-        /// Hash of the block.
-        block: Hash,
-    },
+    CancelCheck { height: Height, block: Hash },
     /// Report that a validator proposed a block that this node could not vote for.
     ProposalFault {
         /// The validator.
@@ -170,7 +154,6 @@ pub enum Effect {
     Commit {
         /// Proof that the block is final.
         certificate: CommitCertificate,
-        /// The encoded block.
         block_bytes: Bytes,
     },
     /// Start a sync, because other nodes have decided blocks that this node lacks.

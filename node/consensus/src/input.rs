@@ -21,9 +21,7 @@ pub type Now = Duration;
 /// The fields of a block's header that the driver needs. They are read without executing the block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockSummary {
-    /// Hash of the block.
     pub hash: Hash,
-    /// Height of the block.
     pub height: Height,
     /// Validator that built the block.
     pub builder: PublicKey,
@@ -121,7 +119,6 @@ pub struct TimerId {
     pub height: Height,
     /// Round for which the timer was set; 0 for timers that do not belong to a round.
     pub round: Round,
-    /// Kind of the timer.
     pub kind: TimerKind,
 }
 
@@ -150,13 +147,9 @@ pub enum Input {
     Timer(TimerId),
     /// Answer to [`crate::Effect::BuildBlock`]: a block that this node built and executed.
     BlockBuilt {
-        /// Height of the request.
         height: Height,
-        /// Round of the request.
         round: Round,
-        /// Hash of the block.
         block: Hash,
-        /// The encoded block.
         block_bytes: Bytes,
         /// Number of transactions in the block.
         transaction_count: usize,
@@ -165,11 +158,8 @@ pub enum Input {
     },
     /// Answer to [`crate::Effect::CheckBlock`].
     BlockChecked {
-        /// Height of the request.
         height: Height,
-        /// Round of the request.
         round: Round,
-        /// Hash of the block.
         block: Hash,
         /// The result of the execution.
         verdict: ExecutionVerdict,
@@ -181,7 +171,6 @@ pub enum Input {
     /// A validator, which may be this node, has started to execute a heavy transaction for its
     /// block of round 0.
     HeavyBlock {
-        /// Height of the block.
         height: Height,
         /// The validator that is building the block.
         builder: PublicKey,

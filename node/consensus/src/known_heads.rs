@@ -12,7 +12,7 @@ use crate::{input::Now, mutant};
 
 /// How long the head of a disconnected validator counts. The validator may come back within this
 /// time, and need the blocks above its head.
-const REPORTED_HEAD_TTL: Duration = Duration::from_secs(24 * 3_600);
+const REPORTED_HEAD_TTL: Duration = Duration::from_hours(24);
 
 /// The last reported head of each node that has been a validator within the last day.
 #[derive(Debug, Default)]

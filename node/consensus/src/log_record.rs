@@ -54,7 +54,6 @@ pub enum LogEntry {
     Polka(PolkaCertificate),
     /// The bytes of a valid block. They are logged before the verdict on that block.
     Block {
-        /// Hash of the block.
         block: Hash,
         /// The encoded block.
         #[borsh(serialize_with = "write_bytes", deserialize_with = "read_bytes")]
@@ -91,13 +90,11 @@ impl From<StepTimer> for TimerKind {
 /// The result of executing a block, as the core receives it for one proposal of that block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct BlockVerdict {
-    /// Round of the proposal.
     pub round: Round,
     /// The proposal's `validRound`: the earlier round in which a quorum prevoted for the block.
     pub valid_round: Option<Round>,
     /// The validator that signed the proposal.
     pub proposer: PublicKey,
-    /// Hash of the block.
     pub block_hash: Hash,
     /// Whether the block may be voted for.
     pub is_valid: bool,

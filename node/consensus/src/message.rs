@@ -49,9 +49,7 @@ pub struct RoundSignature {
     pub kind: VoteKind,
     /// The block that was voted for; `None` for nil.
     pub block_hash: Option<Hash>,
-    /// The voter.
     pub validator: PublicKey,
-    /// Signature of the vote.
     pub signature: Signature,
 }
 

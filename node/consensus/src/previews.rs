@@ -23,13 +23,11 @@ pub const PREVIEW_FRAME_BYTES: usize = 1 << 10;
 /// Some consecutive transactions of the leader's block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PreviewPart {
-    /// Height of the block.
     pub height: Height,
     /// Position of the part in its preview, from 0.
     pub index: usize,
     /// Whether the block has no further transactions.
     pub is_last: bool,
-    /// The part, encoded as a block.
     pub part_encoded_as_block: Bytes,
     /// The bytes of `part_encoded_as_block` that encode its transactions.
     pub encoded_transactions: Bytes,

@@ -20,7 +20,7 @@ fn parallel_map_and_join_return_results_in_input_order() {
 fn parallel_map_and_join_run_their_jobs_concurrently() {
     let (sender, receiver) = mpsc::sync_channel(1);
     let receiver = Mutex::new(receiver);
-    let deadline = Duration::from_secs(60);
+    let deadline = Duration::from_mins(1);
     let wait = || receiver.lock().recv_timeout(deadline).is_ok();
     let wake = || sender.send(()).is_ok();
     let cores = Cores::new(2);

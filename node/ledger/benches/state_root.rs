@@ -4,7 +4,7 @@
 //! - of a block that changes 1,000 accounts, by the number of accounts
 //!
 //! The state lies in memory: the store adds its reads, one for each branch and bucket on the way.
-#![allow(clippy::unwrap_used, missing_docs, reason = "as in tests")]
+#![allow(clippy::unwrap_used, reason = "as in tests")]
 
 use std::{
     collections::BTreeMap,

@@ -21,14 +21,10 @@ pub enum AmountError {
     #[error(
         "{text:?} is not a valid amount: expected a number and a unit, such as 1.5ether, 20gwei or 100wei"
     )]
-    NoNumber {
-        /// The text.
-        text: String,
-    },
+    NoNumber { text: String },
     /// The amount is not a whole number of wei.
     #[error("{text:?} is finer than a wei: a {unit} has {decimals} decimals{hint}")]
     TooFine {
-        /// The text.
         text: String,
         /// Unit in the text.
         unit: &'static str,
@@ -39,10 +35,7 @@ pub enum AmountError {
     },
     /// The amount does not fit into 256 bits.
     #[error("{text:?} is more than a chain can count (2^256 - 1 wei)")]
-    TooLarge {
-        /// The text.
-        text: String,
-    },
+    TooLarge { text: String },
 }
 
 impl FromStr for Amount {
@@ -126,6 +119,8 @@ fn format_exact(wei: U256, unit: Unit) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -186,7 +181,7 @@ mod tests {
         let fine = wei("0.0000000001gwei").unwrap_err().to_string();
         assert!(fine.contains("9 decimals"), "{fine}");
         let huge = format!("{}ether", "9".repeat(70));
-        assert!(matches!(wei(&huge), Err(AmountError::TooLarge { .. })));
+        assert_matches!(wei(&huge), Err(AmountError::TooLarge { .. }));
     }
 
     proptest! {

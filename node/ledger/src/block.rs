@@ -75,7 +75,6 @@ pub enum BlockError {
     Transaction {
         /// The transaction's index in the block.
         index: usize,
-        /// Cause.
         source: TransactionError,
     },
 }

@@ -33,7 +33,6 @@ const SLOT: U256 = U256::ZERO;
     Fork::NEWEST
 )]
 pub struct UnknownFork {
-    /// The fork.
     pub fork: Fork,
     /// The height of the block.
     pub height: Height,

@@ -140,7 +140,6 @@ pub enum FieldFault {
 pub struct GenesisFault {
     /// Path of the field.
     pub field: String,
-    /// Cause.
     pub why: FieldFault,
 }
 

@@ -51,7 +51,6 @@ struct StoredReceipt {
 pub struct ReceiptOutline {
     /// See [`Receipt::success`].
     pub success: bool,
-    /// Number of logs.
     pub log_count: u64,
 }
 

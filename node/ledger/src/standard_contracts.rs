@@ -14,7 +14,6 @@ use crate::genesis::read_address;
 /// A contract with its address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StandardContract {
-    /// Its address.
     pub address: Address,
     code_hex: &'static str,
 }

@@ -91,16 +91,12 @@ pub enum TransactionError {
     #[error(
         "insufficient funds for gas * price + value: address {sender} required balance exceeds 256 bits"
     )]
-    CostOverflow {
-        /// Sender.
-        sender: Address,
-    },
+    CostOverflow { sender: Address },
     /// The tip is above the fee cap.
     #[error(
         "max priority fee per gas higher than max fee per gas: address {sender}, maxPriorityFeePerGas: {tip}, maxFeePerGas: {fee_cap}"
     )]
     TipAboveFeeCap {
-        /// Sender.
         sender: Address,
         /// Its tip, wei per gas.
         tip: u128,
@@ -112,7 +108,6 @@ pub enum TransactionError {
         "max fee per gas less than block base fee: address {sender}, maxFeePerGas: {fee_cap}, baseFee: {base_fee}"
     )]
     FeeCapTooLow {
-        /// Sender.
         sender: Address,
         /// Its fee cap, wei per gas.
         fee_cap: u128,
@@ -145,14 +140,10 @@ pub enum TransactionError {
     },
     /// A set-code transaction (EIP-7702) that sets nothing.
     #[error("EIP-7702 transaction with empty auth list (sender {sender})")]
-    EmptyAuthorizationList {
-        /// Sender.
-        sender: Address,
-    },
+    EmptyAuthorizationList { sender: Address },
     /// The nonce was used already.
     #[error("nonce too low: address {sender}, tx: {tx} state: {state}")]
     NonceTooLow {
-        /// Sender.
         sender: Address,
         /// Its nonce.
         tx: u64,
@@ -162,7 +153,6 @@ pub enum TransactionError {
     /// The nonce leaves a gap: earlier transactions of the sender are missing.
     #[error("nonce too high: address {sender}, tx: {tx} state: {state}")]
     NonceTooHigh {
-        /// Sender.
         sender: Address,
         /// Its nonce.
         tx: u64,
@@ -171,16 +161,10 @@ pub enum TransactionError {
     },
     /// There is no nonce after this one.
     #[error("nonce has max value: address {sender}, nonce: {nonce}")]
-    NonceMax {
-        /// Sender.
-        sender: Address,
-        /// Its nonce.
-        nonce: u64,
-    },
+    NonceMax { sender: Address, nonce: u64 },
     /// The sender cannot pay.
     #[error("insufficient funds for gas * price + value: address {sender} have {have} want {want}")]
     InsufficientFunds {
-        /// Sender.
         sender: Address,
         /// Its balance, wei.
         have: U256,
@@ -189,33 +173,23 @@ pub enum TransactionError {
     },
     /// The sender is a contract (EIP-3607).
     #[error("sender not an eoa: address {sender}")]
-    SenderNotEoa {
-        /// Sender.
-        sender: Address,
-    },
+    SenderNotEoa { sender: Address },
     /// The chain lists who may send, and the sender is not on the list ([`crate::permissions`]).
     #[error(
         "sender not permitted: {sender} may not send transactions on this chain; ask an administrator of its permissions for a role"
     )]
-    SenderNotPermitted {
-        /// Sender.
-        sender: Address,
-    },
+    SenderNotPermitted { sender: Address },
     /// The chain lists who may create contracts, and the sender is not on the list.
     #[error(
         "deployer not permitted: {sender} may not create contracts on this chain; ask an administrator of its permissions for a role"
     )]
-    DeployerNotPermitted {
-        /// Sender.
-        sender: Address,
-    },
+    DeployerNotPermitted { sender: Address },
     /// The chain has [account rules](crate::execution::check_account_rules), which do not allow it.
     #[error(
         "transaction not permitted: the account rules at {contract} do not allow this transaction of {sender}; ask their \
          administrator"
     )]
     RefusedByAccountRules {
-        /// Sender.
         sender: Address,
         /// The contract with the rules.
         contract: Address,

@@ -1,6 +1,6 @@
 //! A contract decides which transactions may be in a block.
 
-use std::{cell::Cell, time::Duration};
+use std::{assert_matches, cell::Cell, time::Duration};
 
 use alloy_consensus::TxLegacy;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, hex, keccak256};
@@ -186,11 +186,8 @@ fn gas_used_by_the_rules_contract_counts_towards_the_block_gas_limit_but_not_gas
     chain.execute(built.block).unwrap();
 
     let overfull = chain.execute(forged(&chain, txs)).unwrap_err();
-    assert!(
-        matches!(&overfull, ExecutionError::Invalid(InvalidBlock::Transaction { index: 5, why, .. })
-            if **why == TransactionError::GasLimitReached),
-        "{overfull}"
-    );
+    assert_matches!(&overfull, ExecutionError::Invalid(InvalidBlock::Transaction { index: 5, why, .. })
+            if **why == TransactionError::GasLimitReached);
 
     let whole_block = chain.tx(7, SOMEONE, 1, Bytes::new(), 1_000_000);
     chain.add(vec![whole_block]);

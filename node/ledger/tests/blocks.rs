@@ -1,5 +1,7 @@
 //! Blocks: built, encoded, executed, refused.
 
+use std::assert_matches;
+
 use alloy_consensus::{Header, TxEip1559, TxEip2930, TxEip7702, TxLegacy};
 use alloy_eips::eip2930::{AccessList, AccessListItem};
 use alloy_primitives::{Address, B64, B256, Bloom, Bytes, TxKind, U256, keccak256};
@@ -357,18 +359,9 @@ fn a_transaction_that_does_not_fit_is_skipped_with_its_senders_later_ones() {
         SenderSkipReason::Invalid(why) => why,
         other => panic!("{other:?}"),
     };
-    assert!(matches!(
-        invalid(&gap),
-        TransactionError::NonceTooHigh { .. }
-    ));
-    assert!(matches!(
-        invalid(&cheap),
-        TransactionError::FeeCapTooLow { .. }
-    ));
-    assert!(matches!(
-        invalid(&broke),
-        TransactionError::InsufficientFunds { .. }
-    ));
+    assert_matches!(invalid(&gap), TransactionError::NonceTooHigh { .. });
+    assert_matches!(invalid(&cheap), TransactionError::FeeCapTooLow { .. });
+    assert_matches!(invalid(&broke), TransactionError::InsufficientFunds { .. });
     assert_eq!(why(&large), SenderSkipReason::Gas);
 }
 

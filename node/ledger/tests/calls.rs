@@ -1,6 +1,6 @@
 //! Calls and gas estimates.
 
-use std::collections::BTreeMap;
+use std::{assert_matches, collections::BTreeMap};
 
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256};
 use axolotl_ledger::{
@@ -142,10 +142,7 @@ fn a_call_may_use_a_contract_address_as_its_sender() {
         from: REVERTER,
         ..request(STORER, store_input(1, 1))
     };
-    assert!(matches!(
-        run(&chain, &from_contract),
-        Ok(CallOutcome::Success { .. })
-    ));
+    assert_matches!(run(&chain, &from_contract), Ok(CallOutcome::Success { .. }));
 }
 
 #[test]

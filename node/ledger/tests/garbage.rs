@@ -1,6 +1,6 @@
 //! Encodings: round trips, and bytes that mean nothing.
 
-use std::sync::OnceLock;
+use std::{assert_matches, sync::OnceLock};
 
 use alloy_consensus::{ReceiptEnvelope, TxType};
 use alloy_eips::eip2718::Encodable2718;
@@ -105,7 +105,7 @@ fn a_receipt_encodes_to_the_same_eip_2718_bytes_as_in_ethereum() {
         effective_gas_price: 1,
         failure: None,
     };
-    assert!(matches!(receipt.envelope(), ReceiptEnvelope::Eip1559(_)));
+    assert_matches!(receipt.envelope(), ReceiptEnvelope::Eip1559(_));
     // Type, list of status, gas, bloom, logs.
     let mut expected = hex!("02f9010801825208b90100").to_vec();
     expected.extend([0; 256]);

@@ -1,6 +1,7 @@
 //! Executions that are stopped before their end.
 
 use std::{
+    assert_matches,
     cell::{Cell, RefCell},
     time::Duration,
 };
@@ -154,10 +155,7 @@ fn an_estimate_that_runs_out_of_time_gives_the_least_limit_that_succeeded() {
     let last_look = u32::MAX - counter.0.get();
     let rough = estimate(&AtLook(Cell::new(last_look))).unwrap().unwrap();
     assert!(exact < rough && rough <= 100_000, "{exact}, {rough}");
-    assert!(matches!(
-        estimate(&AtLook(Cell::new(5))),
-        Err(CallError::Interrupted)
-    ));
+    assert_matches!(estimate(&AtLook(Cell::new(5))), Err(CallError::Interrupted));
 }
 
 #[test]
@@ -176,7 +174,7 @@ fn a_call_is_interrupted_at_its_time_limit() {
         GAS,
         &AtLook(Cell::new(100)),
     );
-    assert!(matches!(ended, Err(CallError::Interrupted)), "{ended:?}");
+    assert_matches!(ended, Err(CallError::Interrupted));
 }
 
 #[test]

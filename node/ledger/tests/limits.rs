@@ -1,6 +1,8 @@
 //! The bytes of logs in a block are bounded, for builder and checker alike, and receipts never take more
 //! than the limits of the genesis reckon with.
 
+use std::assert_matches;
+
 use alloy_consensus::{TxEip1559, TxType};
 use alloy_primitives::{Address, B256, Bytes, Log, TxKind, U256};
 use alloy_rlp::Encodable;
@@ -246,11 +248,11 @@ fn a_block_with_receipts_too_large_to_store_is_never_built_but_is_not_invalid_fo
 
     // Both are executed: only the comparison with the borrowed header fails.
     let both = Block::new(built.block.header, vec![first, second], Vec::new());
-    assert!(matches!(
+    assert_matches!(
         chain.execute(both),
         Err(ExecutionError::Invalid(InvalidBlock::Header {
             field: "transactionsRoot",
             ..
         }))
-    ));
+    );
 }

@@ -1,5 +1,7 @@
 //! The rules of Osaka, by the vectors of each EIP, and the switch to them by the time of a block.
 
+use std::assert_matches;
+
 use alloy_consensus::{Header, TxEip1559};
 use alloy_primitives::{Address, Bytes, TxKind, U256, address, hex};
 use axolotl_ledger::{
@@ -264,10 +266,7 @@ fn a_transaction_asks_for_16_777_216_gas_at_most() {
     assert_eq!(check(CAP + 1, EthereumFork::Prague), Ok(()));
     // The cap comes before the block's limit, as in geth.
     let far = check(u64::MAX / 2, EthereumFork::Osaka).unwrap_err();
-    assert!(
-        matches!(far, TransactionError::GasLimitTooHigh { .. }),
-        "{far}"
-    );
+    assert_matches!(far, TransactionError::GasLimitTooHigh { .. });
 
     let built = osaka.build(&mut Queue::new(vec![with_gas(CAP)]));
     assert_eq!(built.receipts.len(), 1);
@@ -282,7 +281,7 @@ fn a_transaction_asks_for_16_777_216_gas_at_most() {
         gas: Some(CAP + 1),
         ..CallRequest::default()
     };
-    assert!(matches!(
+    assert_matches!(
         call(
             &osaka.spec,
             &osaka.head,
@@ -293,7 +292,7 @@ fn a_transaction_asks_for_16_777_216_gas_at_most() {
             &NoTimeLimit,
         ),
         Ok(CallOutcome::Success { .. })
-    ));
+    );
     // JUMPDEST, then back to it: all gas is used, whatever there is.
     let endless = StateOverride {
         code: Some(Bytes::from_static(&[0x5b, 0x5f, 0x56])),

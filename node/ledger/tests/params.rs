@@ -1,6 +1,6 @@
 //! Parameters that records change.
 
-use std::time::Duration;
+use std::{assert_matches, time::Duration};
 
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{Address, B256, Bytes, TxKind, U256, hex, keccak256};
@@ -213,26 +213,26 @@ fn deployments_and_simulated_calls_obey_the_code_size_limit_in_force_at_their_he
 fn transactions_and_blocks_have_the_size_limits_of_their_height() {
     let mut chain = TestChain::new(&[]);
     let large = chain.tx(0, SOMEONE, 0, vec![0; 200_000].into(), 3_000_000);
-    assert!(matches!(
+    assert_matches!(
         left_out(&chain, &large),
         TransactionError::Oversized { limit: 131_072, .. }
-    ));
+    );
     let on_top = |chain: &TestChain| {
         let header = chain.build(&mut Queue::default()).block.header;
         chain
             .execute(Block::new(header, vec![large.clone()], Vec::new()))
             .unwrap_err()
     };
-    assert!(matches!(
+    assert_matches!(
         on_top(&chain),
         ExecutionError::Invalid(InvalidBlock::Transaction { .. })
-    ));
+    );
     let values = json!({ "max_transaction_bytes": 256 << 10, "max_block_bytes": 128 << 10 });
     carry(&mut chain, set(values, None));
-    assert!(matches!(
+    assert_matches!(
         on_top(&chain),
         ExecutionError::Invalid(InvalidBlock::TooLong { limit: 131_072, .. })
-    ));
+    );
     carry(&mut chain, set(json!({ "max_block_bytes": 1 << 20 }), None));
     chain.add(vec![large]);
 }

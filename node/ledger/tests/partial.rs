@@ -1,5 +1,7 @@
 //! A block that is executed in parts gets the verdict and the result of the whole block.
 
+use std::assert_matches;
+
 use alloy_primitives::{Address, B256, Bytes, TxKind};
 use axolotl_ledger::{
     AccountRole, Block, Cores, ExecutedBlock, ExecutionError, InvalidBlock, NoTimeLimit,
@@ -185,18 +187,18 @@ fn a_block_executed_in_parts_has_one_gas_log_and_size_limit_for_all_parts() {
         assert_eq!(verdict(action, 2), None, "{action:?}");
     }
 
-    assert!(matches!(
+    assert_matches!(
         verdict(Action::BurnGas, 3),
         Some(InvalidBlock::Transaction { index: 2, .. })
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         verdict(Action::WriteLargeLog, 3),
         Some(InvalidBlock::LogsTooLong { index: 2, .. })
-    ));
-    assert!(matches!(
+    );
+    assert_matches!(
         verdict(Action::CarryLargeInput, 3),
         Some(InvalidBlock::TooLong { .. })
-    ));
+    );
 }
 
 proptest! {

@@ -1,5 +1,7 @@
 //! The records that blocks may carry, or must.
 
+use std::assert_matches;
+
 use alloy_primitives::{Address, Bytes, TxKind};
 use axolotl_common::{
     ApprovableDecision, Approval, Epoch, EpochRecord, Hash, Height, KeyPair, SignedRecord,
@@ -282,10 +284,7 @@ fn a_request_that_the_header_does_not_commit_to_is_refused() {
     assert_eq!(read(Vec::new()).unwrap(), header);
     for request in [Bytes::new(), Bytes::from_static(&[1])] {
         let refused = read(vec![request]);
-        assert!(
-            matches!(refused, Err(BlockError::EmptyRequest)),
-            "{refused:?}"
-        );
+        assert_matches!(refused, Err(BlockError::EmptyRequest));
     }
 }
 

@@ -1,6 +1,6 @@
 //! A state that is copied part by part is identical, whichever peers send wrong parts.
 
-use std::collections::BTreeMap;
+use std::{assert_matches, collections::BTreeMap};
 
 use alloy_primitives::{B256, Bytes, U256, keccak256};
 use axolotl_ledger::{
@@ -168,7 +168,7 @@ fn code_too_large_for_one_response_is_split() {
         .verify_and_accept(&request, part, &|_| false)
         .unwrap();
     let request = download.next_request().unwrap();
-    assert!(matches!(request, PartRequest::Code(_)), "{request:?}");
+    assert_matches!(request, PartRequest::Code(_));
     let error = download.verify_and_accept(&request, Part::Code(Vec::new()), &|_| false);
     assert_eq!(error, Err(StatePartError::Malformed));
 }

@@ -1,5 +1,7 @@
 //! Transactions: which are accepted, and the errors of the others.
 
+use std::assert_matches;
+
 use alloy_consensus::{SignableTransaction, TxEip1559, TxEip7702, TxLegacy};
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, Bytes, Signature, TxKind, U256, address, hex, keccak256};
@@ -239,14 +241,11 @@ fn intrinsic_gas_is_that_of_execution() {
         let empty = chain.build(&mut queue);
         assert!(empty.receipts.is_empty());
         let why = &queue.skipped[0].1;
-        assert!(
-            matches!(
-                why,
-                SenderSkipReason::Invalid(
-                    TransactionError::IntrinsicGas { .. } | TransactionError::FloorDataGas { .. }
-                )
-            ),
-            "{why}"
+        assert_matches!(
+            why,
+            SenderSkipReason::Invalid(
+                TransactionError::IntrinsicGas { .. } | TransactionError::FloorDataGas { .. }
+            )
         );
         let nonce = chain.nonce(0);
         chain.add(vec![with(least, nonce)]);

@@ -221,7 +221,7 @@ fn kademlia(local_peer_id: libp2p::PeerId) -> kad::Behaviour<kad::store::MemoryS
         .set_kbucket_inserts(kad::BucketInserts::Manual)
         .set_record_filtering(kad::StoreInserts::FilterBoth)
         .set_query_timeout(Duration::from_secs(10))
-        .set_periodic_bootstrap_interval(Some(Duration::from_secs(120)))
+        .set_periodic_bootstrap_interval(Some(Duration::from_mins(2)))
         .set_replication_interval(None)
         .set_publication_interval(None)
         .set_provider_publication_interval(None);
@@ -297,7 +297,7 @@ pub(crate) fn swarm(
             // Keep idle connections open, because peers are few and known. Dead connections are
             // detected by pings.
             config
-                .with_idle_connection_timeout(Duration::from_secs(365 * 24 * 3_600))
+                .with_idle_connection_timeout(Duration::from_hours(8760))
                 .with_max_negotiating_inbound_streams(MAX_NEGOTIATING_STREAMS)
                 .with_dial_concurrency_factor(NonZeroU8::MIN.saturating_add(7))
                 .with_per_connection_event_buffer_size(64)

@@ -81,7 +81,6 @@ pub struct SyncBlock {
     /// The recovery and forced records that took force between the previous block and this block,
     /// in order.
     pub records: Vec<SignedRecord>,
-    /// The encoded block.
     pub encoded_block: Bytes,
     /// Proof that the block is final.
     pub finality_proof: FinalityProof,

@@ -19,7 +19,6 @@ pub enum NetworkError {
     /// Listening failed.
     #[error("cannot listen on {address}: {why}")]
     Listen {
-        /// The address.
         address: SocketAddr,
         /// The cause of the failure.
         why: ListenFault,

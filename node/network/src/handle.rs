@@ -141,18 +141,12 @@ pub enum NetworkEvent {
     Transactions {
         /// The peer that sent or relayed them.
         from: PublicKey,
-        /// The transactions.
         transactions: Vec<Bytes>,
         /// Set when they came by gossip; `None` when the peer sent them directly.
         token: Option<GossipMessageToken>,
     },
     /// A peer's status, which arrives when the peer connects and then about every second.
-    StatusOf {
-        /// The peer.
-        peer: PublicKey,
-        /// Its status.
-        status: PeerStatus,
-    },
+    StatusOf { peer: PublicKey, status: PeerStatus },
     /// A peer asks for blocks.
     BlocksWanted {
         /// The peer.
@@ -168,7 +162,6 @@ pub enum NetworkEvent {
     },
     /// A peer asks for a block that is not final: one that this node is locked on, or has staged.
     LockedWanted {
-        /// Hash of the block.
         block: Hash,
         /// The channel for the answer, with [`SyncReplyChannel::send_items`].
         reply: SyncReplyChannel,

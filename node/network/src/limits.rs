@@ -86,7 +86,7 @@ pub const LOCKED_TIMEOUT: Duration = Duration::from_secs(2);
 pub const SYNC_WRITE_TIMEOUT: Duration = Duration::from_secs(64);
 /// Longest life of the stream of a sync request, on both sides. Even at the minimum speed, the
 /// largest answer takes less.
-pub const SYNC_STREAM_TIMEOUT: Duration = Duration::from_secs(90 * 60);
+pub const SYNC_STREAM_TIMEOUT: Duration = Duration::from_mins(90);
 /// Most concurrent sync requests to and from one peer; more are refused.
 pub const MAX_SYNC_STREAMS: usize = 8;
 
@@ -229,9 +229,9 @@ pub const SCORE_DECAY_PER_S: f64 = 1.0;
 /// Duration of the first ban of a peer; it doubles with each further one.
 pub const BAN_MIN: Duration = Duration::from_secs(10);
 /// Longest duration of a ban.
-pub const BAN_MAX: Duration = Duration::from_secs(600);
+pub const BAN_MAX: Duration = Duration::from_mins(10);
 /// After this long without a ban, a peer's next ban lasts [`BAN_MIN`] again.
-pub const BAN_MEMORY: Duration = Duration::from_secs(3_600);
+pub const BAN_MEMORY: Duration = Duration::from_hours(1);
 
 /// Consensus messages that one peer may send per second, with bursts of twice as many.
 pub const CONSENSUS_MESSAGES_PER_S: f64 = 5_000.0;

@@ -31,7 +31,7 @@ const LOWERING_FACTOR: u64 = 4;
 /// Room for the encoding around the contents of an answer, such as 512 empty items in CBOR.
 const MAX_FRAMING_BYTES: usize = 16 << 10;
 /// Shortest interval between two warnings about slow transfers.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_mins(1);
 
 /// When the last warning about a slow transfer was logged. The time is global, because all
 /// transfers of a process share one network link.

@@ -40,7 +40,7 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// sooner.
 pub const RECONNECT_AFTER: Duration = Duration::from_secs(5);
 /// Longest wait between two reconnections to one peer in trouble.
-pub const RECONNECT_MAX: Duration = Duration::from_secs(60);
+pub const RECONNECT_MAX: Duration = Duration::from_mins(1);
 /// Time without a quorum of healthy paths before the network is restarted. It is long enough for
 /// one reconnection to have failed.
 pub const RESTART_AFTER: Duration = Duration::from_secs(10);
@@ -48,9 +48,9 @@ pub const RESTART_AFTER: Duration = Duration::from_secs(10);
 /// drop one another's connections in lockstep.
 pub const RESTART_JITTER: Duration = Duration::from_secs(5);
 /// Shortest time between two restarts; it doubles while they do not help.
-pub const RESTART_INTERVAL: Duration = Duration::from_secs(60);
+pub const RESTART_INTERVAL: Duration = Duration::from_mins(1);
 /// Longest time between two restarts that do not help.
-pub const RESTART_INTERVAL_MAX: Duration = Duration::from_secs(600);
+pub const RESTART_INTERVAL_MAX: Duration = Duration::from_mins(10);
 
 /// A vote of this node: its epoch and height.
 pub type VotePosition = (Epoch, Height);

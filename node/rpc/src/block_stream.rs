@@ -27,7 +27,7 @@ use super::{
 /// The interval between frames once the stream has caught up with the head.
 const FRAME_INTERVAL: Duration = Duration::from_millis(500);
 /// A stream ends after this time, so that one ticket does not grant all future blocks.
-const STREAM_TTL: Duration = Duration::from_secs(600);
+const STREAM_TTL: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Deserialize)]
 pub(super) struct BlocksQuery {

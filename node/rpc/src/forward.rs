@@ -37,7 +37,6 @@ const MAX_REMEMBERED_HASHES: usize = 32_768;
 /// Calls of one method for an upstream.
 #[derive(Clone, Debug)]
 pub struct ForwardedCalls<'a> {
-    /// The method.
     pub method: &'a str,
     /// The parameters of each call.
     pub params_per_call: Vec<Value>,

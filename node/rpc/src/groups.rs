@@ -133,7 +133,7 @@ mod tests {
 
     use super::*;
 
-    const DEADLINE: Duration = Duration::from_secs(60);
+    const DEADLINE: Duration = Duration::from_mins(1);
 
     /// A number; and what the thread reports when it starts the job, and waits for before it ends
     /// it.

@@ -60,7 +60,7 @@ use super::{
 };
 
 /// Time for which a browser may cache the answer to a preflight.
-const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(600);
+const PREFLIGHT_MAX_AGE: Duration = Duration::from_mins(10);
 
 /// Response to a GET, for people who open the address in a browser.
 const GREETING: &str = "Axolotl JSON-RPC. Send calls by POST or WebSocket, for example\n\

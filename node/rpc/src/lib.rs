@@ -272,7 +272,6 @@ pub trait NodeHandle: Send + Sync {
 pub struct RpcContext {
     /// Blocks and state.
     pub chain: Chain,
-    /// Pending transactions.
     pub txpool: TxPool,
     /// The rest of the node.
     pub node: Arc<dyn NodeHandle>,

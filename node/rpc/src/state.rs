@@ -19,7 +19,6 @@ const INDEXING_MESSAGE: &str = "transaction indexing is in progress";
 
 /// The state after one block.
 pub(super) struct BlockStateView {
-    /// Height of the block.
     pub(super) height: u64,
     /// The block's header, possibly with a client's overrides.
     pub(super) header: Header,

@@ -31,7 +31,7 @@ const LONG_CHAIN_BLOCKS: u64 = 20_000;
 const REPLAY_LOG_INTERVAL: u64 = 1_000;
 /// A node builds its state itself if no state sync has run for this long. The peers of a young
 /// chain can serve a state after half a minute.
-const STATE_SYNC_WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const STATE_SYNC_WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 /// How often a node without a state checks whether the state has arrived.
 const STATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -33,14 +33,14 @@ const FAILURE_BACKOFF: Duration = Duration::from_secs(2);
 const WRONG_BLOCK_BACKOFF: Duration = Duration::from_secs(10);
 /// Receipts count as lost when no source has served them for this long. Until then, a peer that has
 /// them may be briefly away, or the registry may be starting a reader of stored history.
-const MISSING_RECEIPTS_TIMEOUT: Duration = Duration::from_secs(60);
+const MISSING_RECEIPTS_TIMEOUT: Duration = Duration::from_mins(1);
 /// A source is slow if it holds up a round for this long, and another source is [`SLOW_FACTOR`]
 /// times as fast.
 const SLOW_CHUNK_TIME: Duration = Duration::from_secs(2);
 const SLOW_FACTOR: f64 = 4.0;
 /// Time for which a slow source is passed over. A round lasts as long as its slowest chunk, so each
 /// new trial can cost a minute or two.
-const SLOW_SOURCE_TTL: Duration = Duration::from_secs(10 * 60);
+const SLOW_SOURCE_TTL: Duration = Duration::from_mins(10);
 
 /// Whether clients use the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,10 +9,10 @@ use axolotl_storage::block_log::BLOCK_LOG_OPTIONS;
 /// Blocks are pruned in whole segments, so a budget spans at least this many.
 const SEGMENTS_PER_BUDGET: u64 = 16;
 /// Default of `STATE_HISTORY`.
-const STATE_TTL: Duration = Duration::from_secs(30 * 60);
+const STATE_TTL: Duration = Duration::from_mins(30);
 /// Default of `STATE_HISTORY` on a development chain, where yesterday's transaction should still
 /// have a trace.
-const DEVELOPMENT_STATE_TTL: Duration = Duration::from_secs(24 * 60 * 60);
+const DEVELOPMENT_STATE_TTL: Duration = Duration::from_hours(24);
 
 /// What a node keeps for clients' lookups. The defaults of unset fields depend on the genesis,
 /// which is read after the settings.
@@ -143,7 +143,7 @@ mod tests {
         let read = |text: &str| text.parse().map(|StateHistoryArg(kept)| kept);
         assert_eq!(read("all"), Ok(StateHistoryRetention::All));
         assert_eq!(read("128"), Ok(StateHistoryRetention::Blocks(128)));
-        let day = Duration::from_secs(86_400);
+        let day = Duration::from_hours(24);
         assert_eq!(read("1day"), Ok(StateHistoryRetention::Time(day)));
         for wrong in ["", "127", "-1", "ever", "5 blocks"] {
             assert!(read(wrong).is_err(), "{wrong}");

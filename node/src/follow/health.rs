@@ -15,7 +15,7 @@ use super::Follower;
 use crate::admin::Readiness;
 
 /// How far this machine's clock may be ahead of the validators'.
-const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
+const CLOCK_TOLERANCE: Duration = Duration::from_mins(1);
 
 /// Returns whether the follower has the chain's newest blocks, and can forward a transaction.
 pub(crate) fn readiness(

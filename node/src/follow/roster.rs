@@ -23,9 +23,9 @@ const FAILBACK_DELAY: Duration = Duration::from_secs(30);
 /// The ban for a first wrong answer. It doubles with each further one. The first ban is short
 /// because an honest gateway can lose a node between two requests, and may be the only upstream.
 const MIN_BAN: Duration = Duration::from_secs(1);
-const MAX_BAN: Duration = Duration::from_secs(60);
+const MAX_BAN: Duration = Duration::from_mins(1);
 /// An upstream's wrong answers are forgotten this long after its last ban ended.
-const STRIKE_TTL: Duration = Duration::from_secs(600);
+const STRIKE_TTL: Duration = Duration::from_mins(10);
 
 /// What the roster knows about one upstream.
 #[derive(Clone, Debug)]

@@ -104,7 +104,6 @@ pub struct DirectiveContext {
     pub own_key: PublicKey,
     /// The authority that this node obeys.
     pub authority: ObeyedAuthority,
-    /// Number of the last accepted directive.
     pub last_accepted_directive_number: u64,
 }
 

@@ -22,9 +22,7 @@ pub(crate) enum GenesisDownloadError {
     /// The file cannot be written.
     #[error("{path}: {source}; the genesis needs free space in the data directory")]
     File {
-        /// The file.
         path: String,
-        /// Error of the system.
         source: std::io::Error,
     },
     /// The registry sends more than a genesis may have.

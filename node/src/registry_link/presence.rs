@@ -41,7 +41,7 @@ const OTHER_PROCESS_TIMEOUT: Duration = Duration::from_secs(15);
 /// changes.
 const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest pause between heartbeats, whatever the registry asks for.
-const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
+const MAX_HEARTBEAT_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Delays between attempts. They double up to a limit, and half of each is random, so that the
 /// nodes do not all retry at once.
@@ -131,7 +131,6 @@ impl LabelDispute {
 pub struct RegisterOutcome {
     /// The registry's answer.
     pub response: RegisterResponse,
-    /// The genesis.
     pub genesis: GenesisDocument,
 }
 

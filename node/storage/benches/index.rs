@@ -1,7 +1,7 @@
 //! What the index of transactions costs as it grows: `cargo bench -p axolotl-storage --bench index [-- ENTRIES]`.
 //!
 //! Checkpoints of 15,000 transactions, as under full load, with nothing else in them. Each row is the mean of the 16 last ones.
-#![allow(clippy::unwrap_used, missing_docs, reason = "as in tests")]
+#![allow(clippy::unwrap_used, reason = "as in tests")]
 
 use std::{hint::black_box, ops::Range, time::Instant};
 

@@ -83,11 +83,9 @@ pub enum BlockLogError {
     /// The record of this block is damaged.
     #[error("block {height} is damaged in the block log at position {position}: {why}")]
     Damaged {
-        /// Height of the block.
         height: Height,
         /// Position in the log; 0 when it is not known.
         position: u64,
-        /// Cause.
         why: BlockRecordFault,
     },
 }
@@ -357,9 +355,7 @@ pub fn raw_transactions(block: &[u8]) -> Result<Vec<&[u8]>, alloy_rlp::Error> {
 /// A block to append.
 #[derive(Clone, Copy, Debug)]
 pub struct BlockToAppend<'a> {
-    /// Height of the block.
     pub height: Height,
-    /// The block's bytes.
     pub encoded_block: &'a [u8],
     /// The proof that it is final.
     pub proof: &'a FinalityProof,

@@ -403,6 +403,8 @@ impl Iterator for ConsensusRecords {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const SMALL: RecordLogOptions = RecordLogOptions {
@@ -578,10 +580,7 @@ mod tests {
         std::fs::write(&path, bytes).unwrap();
         let (log, report) = ConsensusLog::open_with(dir.path(), SMALL).unwrap();
         assert_eq!(report.damaged_ranges.len(), 1);
-        assert!(matches!(
-            log.records_from(Height(3)).unwrap()[..],
-            [None, Some(_)]
-        ));
+        assert_matches!(log.records_from(Height(3)).unwrap()[..], [None, Some(_)]);
         assert_eq!(log.records_from(Height(4)).unwrap(), []);
         assert_eq!(log.all().filter(Result::is_err).count(), 1);
     }

@@ -137,9 +137,7 @@ impl Stamp {
 #[derive(Debug, thiserror::Error)]
 #[error("genesis {}: {why}", path.display())]
 pub struct GenesisFileError {
-    /// The file.
     pub path: PathBuf,
-    /// Cause.
     pub why: GenesisFileFault,
 }
 
@@ -175,7 +173,6 @@ pub enum GenesisFileFault {
     Field {
         /// Path of the field.
         field: String,
-        /// Cause.
         why: Box<FieldFault>,
     },
     /// The chain id or the `axolotl` object is missing or wrong.

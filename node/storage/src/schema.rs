@@ -92,9 +92,7 @@ pub(super) const ADDRESSES_FROM: &str = "addresses_from";
 pub struct Checkpoint {
     /// Hash of block 0, which identifies the chain.
     pub genesis_hash: B256,
-    /// Hash of the block.
     pub block_hash: B256,
-    /// Header of the block.
     pub header: Header,
     /// End of the block log when the checkpoint was taken.
     pub block_log_end: u64,

@@ -58,21 +58,14 @@ pub use self::{
 pub enum StateStoreError {
     /// redb failed.
     #[error("state store {}: {source}{}", path.display(), advice(source))]
-    Database {
-        /// The file.
-        path: PathBuf,
-        /// Error of redb.
-        source: redb::Error,
-    },
+    Database { path: PathBuf, source: redb::Error },
     /// The store is damaged.
     #[error(
         "state store {} is damaged: {why}; the node rebuilds it from the blocks at its next start",
         path.display()
     )]
     Damaged {
-        /// The file.
         path: PathBuf,
-        /// Cause.
         why: Box<dyn std::error::Error + Send + Sync>,
     },
 }
@@ -154,7 +147,6 @@ pub struct PendingChanges {
     pub reverse_diffs: Vec<Arc<ReverseDiff>>,
     /// Height and index by transaction hash.
     pub transaction_positions: HashMap<B256, (u64, u32)>,
-    /// Height by block hash.
     pub height_by_block_hash: HashMap<B256, u64>,
     /// For each search term, the ascending heights of the blocks with matching logs.
     pub heights_by_log_term: BTreeMap<LogSearchTerm, Vec<u64>>,

@@ -23,20 +23,17 @@ pub struct AddTransactionOutcome {
 /// Size of the pool.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PoolStats {
-    /// The number of transactions.
     pub transaction_count: usize,
     /// The number of executable transactions.
     pub executable_count: usize,
     /// Approximate size in memory, bytes.
     pub memory_bytes: usize,
-    /// The number of senders.
     pub sender_count: usize,
 }
 
 /// One sender's part of the pool.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SenderContent {
-    /// The sender.
     pub sender: Address,
     /// Executable transactions by nonce.
     pub pending: Vec<Tx>,

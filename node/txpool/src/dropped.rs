@@ -53,7 +53,6 @@ impl DropReason {
 /// A transaction that left the pool without a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DroppedTransaction {
-    /// Its hash.
     pub hash: B256,
     /// Why it was dropped.
     pub reason: DropReason,

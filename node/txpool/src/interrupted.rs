@@ -31,13 +31,9 @@ pub enum InterruptionStatus {
 /// An interrupted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InterruptedTransaction {
-    /// Hash of the transaction.
     pub hash: B256,
-    /// Its sender.
     pub sender: Address,
-    /// Its nonce.
     pub nonce: u64,
-    /// Its status.
     pub status: InterruptionStatus,
 }
 

@@ -120,7 +120,6 @@ pub enum TxPoolError {
     NonceTooLow {
         /// Next nonce of the account.
         next: u64,
-        /// Nonce of the transaction.
         nonce: u64,
     },
     /// The nonce is too far ahead.
@@ -128,7 +127,6 @@ pub enum TxPoolError {
     NonceTooHigh {
         /// Next nonce of the account.
         next: u64,
-        /// Nonce of the transaction.
         nonce: u64,
         /// Largest distance that is allowed.
         gap: u64,

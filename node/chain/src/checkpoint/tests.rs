@@ -1,7 +1,7 @@
 use super::*;
 
 /// Turns a hang into a failure.
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_mins(1);
 
 fn work_one_slice() {
     let slice = CpuBudget::new(WORK_SLICE);

@@ -1,4 +1,4 @@
-use std::{collections::BTreeMap, fs, sync::Arc};
+use std::{assert_matches, collections::BTreeMap, fs, sync::Arc};
 
 use alloy_consensus::{SignableTransaction, TxEip1559, TxEip7702, TxEnvelope};
 use alloy_eips::{
@@ -257,10 +257,7 @@ fn dumping_a_pruned_chain_fails_and_names_its_oldest_block() {
     chain.close().unwrap();
     prune_blocks(&chain, MIN_RETAINED_BLOCKS, Height(u64::MAX)).unwrap();
     let error = dumped(&chain).unwrap_err();
-    assert!(
-        matches!(error, DumpError::Pruned { oldest_block: oldest } if oldest == chain.oldest_block()),
-        "{error:?}"
-    );
+    assert_matches!(error, DumpError::Pruned { oldest_block: oldest } if oldest == chain.oldest_block());
 }
 
 #[test]
@@ -269,7 +266,7 @@ fn a_dump_refuses_a_genesis_document_with_different_accounts() {
     let mut genesis = chain.spec().genesis.value().clone();
     genesis["alloc"][STORE.to_string()]["balance"] = json!("0x2");
     let error = dumped_with(&chain, &genesis).unwrap_err();
-    assert!(matches!(error, DumpError::OtherGenesis { .. }), "{error:?}");
+    assert_matches!(error, DumpError::OtherGenesis { .. });
 }
 
 #[test]
@@ -293,5 +290,5 @@ fn a_dump_fails_with_a_state_root_mismatch_if_a_slot_key_preimage_is_missing() {
         &mut |_| {},
     )
     .unwrap_err();
-    assert!(matches!(error, DumpError::RootMismatch { .. }), "{error:?}");
+    assert_matches!(error, DumpError::RootMismatch { .. });
 }

@@ -24,11 +24,8 @@ pub struct VerifiedReceipt {
     pub gas_used: u64,
     /// The contract that a successful deployment created.
     pub contract_address: Option<Address>,
-    /// The logs.
     pub logs: Vec<Log>,
-    /// Height of the block.
     pub height: Height,
-    /// Hash of the block.
     pub block_hash: B256,
     /// Index of the transaction in the block.
     #[serde(rename = "index")]

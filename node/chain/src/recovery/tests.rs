@@ -1,4 +1,4 @@
-use std::{fs, path::Path, sync::Arc, time::Duration};
+use std::{assert_matches, fs, path::Path, sync::Arc, time::Duration};
 
 use alloy_primitives::{B256, Bytes};
 use axolotl_common::{
@@ -23,7 +23,7 @@ use crate::{
 fn options() -> StorageOptions {
     StorageOptions {
         blocks_per_checkpoint: u64::MAX,
-        checkpoint_interval: Duration::from_secs(3_600),
+        checkpoint_interval: Duration::from_hours(1),
         ..StorageOptions::default()
     }
 }
@@ -117,10 +117,10 @@ fn a_recovery_that_finalises_no_extra_block_starts_its_epoch_at_the_current_head
         chain.validator_sets().keys().copied().collect::<Vec<_>>(),
         [Epoch(0), Epoch(5)]
     );
-    assert!(matches!(
+    assert_matches!(
         chain.recovery().activate(&record, None),
         Ok(RecordActivation::AlreadyInForce)
-    ));
+    );
 
     let chain = reopened(dir.path(), chain);
     // The first block carries the record whatever its builder offers, and nothing else does.
@@ -133,10 +133,10 @@ fn a_recovery_that_finalises_no_extra_block_starts_its_epoch_at_the_current_head
     assert!(head.record_awaiting_next_block.is_none() && head.ended_epoch_validators.is_none());
     assert_eq!(head.next_block_validators.epoch(), Epoch(5));
     grow_by(&chain, 6, &[1, 2, 5]);
-    assert!(matches!(
+    assert_matches!(
         chain.recovery().activate(&record, None),
         Ok(RecordActivation::AlreadyInForce)
-    ));
+    );
     let chain = reopened(dir.path(), chain);
     let raw = chain.raw_blocks(Height(1), 10, 1 << 20).unwrap();
     let ahead: Vec<usize> = raw.iter().map(|raw| raw.epoch_records.len()).collect();
@@ -152,10 +152,7 @@ fn a_block_executed_before_a_recovery_cannot_be_appended_after_it() {
     let record = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
     activated(chain.recovery().activate(&record, None));
     let refused = chain.append(early, certificate);
-    assert!(
-        matches!(refused, Err(StorageError::NotOnTip { .. })),
-        "{refused:?}"
-    );
+    assert_matches!(refused, Err(StorageError::NotOnTip { .. }));
 }
 
 #[test]
@@ -457,24 +454,18 @@ fn a_recovery_finalising_a_block_that_changes_validators_must_build_on_the_new_e
         of(&lock, planned, 1),
     ] {
         let refused = stage(&wrong);
-        assert!(
-            matches!(
-                refused,
-                Err(RecordActivationError::Rejected(RecordRejection::Invalid(_)))
-            ),
-            "{refused:?}"
+        assert_matches!(
+            refused,
+            Err(RecordActivationError::Rejected(RecordRejection::Invalid(_)))
         );
     }
     for wrong in [of(&silent, old, 5), of(&silent, planned, 5)] {
         let refused = stage(&wrong);
-        assert!(
-            matches!(
-                refused,
-                Err(RecordActivationError::Rejected(
-                    RecordRejection::AdoptedBlock(_)
-                ))
-            ),
-            "{refused:?}"
+        assert_matches!(
+            refused,
+            Err(RecordActivationError::Rejected(
+                RecordRejection::AdoptedBlock(_)
+            ))
         );
     }
     stage(&good).unwrap();
@@ -571,7 +562,7 @@ fn a_forced_recovery_needs_one_surviving_validator_and_enough_acknowledgements()
         forced(&[1], &[1, 5]),
     ] {
         let refused = misplaced(chain.recovery().activate(&wrong, None));
-        assert!(matches!(refused, RecordRejection::Invalid(_)), "{refused}");
+        assert_matches!(refused, RecordRejection::Invalid(_));
     }
     let forced = forced(&[1], &[1, 5, 6]);
     activated(chain.recovery().activate(&forced, None));

@@ -1,4 +1,4 @@
-use std::path::Path;
+use std::{assert_matches, path::Path};
 
 use axolotl_common::{
     Epoch, EpochRecord, Hash, Height,
@@ -64,10 +64,7 @@ fn with_epochs(dir: &Path, to: u64) -> Chain {
     grow_by(&chain, 7, &[1, 2, 7]);
     let recovery = sign(&chain, two_survive(&chain, 5, None), &[1, 2, 5]);
     let activated = chain.recovery().activate(&recovery, None);
-    assert!(
-        matches!(activated, Ok(RecordActivation::TookEffect { .. })),
-        "{activated:?}"
-    );
+    assert_matches!(activated, Ok(RecordActivation::TookEffect { .. }));
     grow_by(&chain, to, &[1, 2, 5]);
     assert_eq!(chain.head().next_block_validators.epoch(), Epoch(5));
     chain
@@ -206,15 +203,12 @@ fn new_validators_restart_a_lost_chain_from_its_snapshot() {
     };
     // 7 was a validator two epochs ago.
     let why = refused(chain.recovery().activate(&restart([11, 12, 13, 7]), None));
-    assert!(matches!(why, ChainRestartFault::OldValidator(_)), "{why}");
+    assert_matches!(why, ChainRestartFault::OldValidator(_));
     let record = restart([11, 12, 13, 14]);
     let activated = chain.recovery().activate(&record, None);
-    assert!(
-        matches!(
-            activated,
-            Ok(RecordActivation::TookEffect { adopted: None })
-        ),
-        "{activated:?}"
+    assert_matches!(
+        activated,
+        Ok(RecordActivation::TookEffect { adopted: None })
     );
 
     // It is durable before the first block, which carries it.
@@ -247,10 +241,7 @@ fn a_chain_without_blocks_is_not_exported() {
     let outcome = chain
         .snapshots()
         .export(&mut Vec::<u8>::new(), false, &mut |_| {});
-    assert!(
-        matches!(outcome, Err(SnapshotFileError::NoBlocks)),
-        "{outcome:?}"
-    );
+    assert_matches!(outcome, Err(SnapshotFileError::NoBlocks));
 }
 
 #[test]
@@ -261,16 +252,10 @@ fn a_snapshot_of_another_chain_or_a_newer_format_version_is_refused() {
     let (mut file, _) = exported(&chain, false);
     let (other, _) = spec_of(1_001, &[1, 2, 3, 4]);
     let outcome = verify_snapshot(&other, &mut &file[..]);
-    assert!(
-        matches!(outcome, Err(SnapshotFileError::OtherChain { .. })),
-        "{outcome:?}"
-    );
+    assert_matches!(outcome, Err(SnapshotFileError::OtherChain { .. }));
     file[8] += 1;
     let outcome = verify_snapshot(chain.spec(), &mut &file[..]);
-    assert!(
-        matches!(outcome, Err(SnapshotFileError::Version(3))),
-        "{outcome:?}"
-    );
+    assert_matches!(outcome, Err(SnapshotFileError::Version(3)));
 }
 
 /// Bytes of a file before its first record.

@@ -1,5 +1,7 @@
 //! The compact formats: every chain uses them, and they tolerate colliding hashes and damage.
 
+use std::assert_matches;
+
 use alloy_primitives::{B256, keccak256};
 use axolotl_storage::{DiskAccess, state_store::PendingChanges};
 
@@ -76,15 +78,12 @@ fn colliding_hash_prefixes_never_return_the_wrong_transaction() {
     damage(dir.path(), 6);
     assert_eq!(place_of(&chain, &hash).unwrap(), Some((Height(9), 1)));
     let error = place_of(&chain, &twin(hash)).unwrap_err();
-    assert!(
-        matches!(
-            error,
-            StorageError::Damaged {
-                height: Height(6),
-                ..
-            }
-        ),
-        "{error}"
+    assert_matches!(
+        error,
+        StorageError::Damaged {
+            height: Height(6),
+            ..
+        }
     );
 }
 
@@ -107,10 +106,7 @@ fn looking_up_a_transaction_in_a_pruned_block_reports_the_block_as_unavailable()
         .indexes()
         .transaction(&block_txs(6)[0].hash())
         .unwrap();
-    assert!(
-        matches!(lookup, TransactionLookup::NotHeld(Height(6))),
-        "{lookup:?}"
-    );
+    assert_matches!(lookup, TransactionLookup::NotHeld(Height(6)));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Reading parts of a block that is not cached.
 
-use std::ops::ControlFlow;
+use std::{assert_matches, ops::ControlFlow};
 
 use axolotl_storage::block_log::BlockToAppend;
 
@@ -106,7 +106,7 @@ fn a_partial_read_reports_a_damaged_block_and_succeeds_after_its_repair() {
     let (before, good) = (parts(&in_part(&chain)), proven(&chain, BUSY.0));
     damage(dir.path(), BUSY.0);
     let error = BlockReader::new(&chain, BUSY).unwrap_err();
-    assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
+    assert_matches!(error, StorageError::Damaged { .. });
     assert_eq!(noted(&chain), [BUSY.0]);
 
     let without = UnverifiedBlock {
@@ -143,7 +143,7 @@ fn a_stored_block_with_a_wrong_proof_or_sender_count_is_damaged_despite_a_valid_
         let error = read
             .and_then(|block| block.unwrap().transaction(0))
             .unwrap_err();
-        assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
+        assert_matches!(error, StorageError::Damaged { .. });
         assert_eq!(noted(&chain), [BUSY.0]);
         assert_eq!(
             read_on(&mut BlockLogScrub::new(chain)),

@@ -1,5 +1,7 @@
 //! Damaged blocks before the checkpoint: found, and replaced by those of a peer.
 
+use std::assert_matches;
+
 use alloy_primitives::Bytes;
 use axolotl_common::{
     CommitCertificate, KeyPair, Round, VoteKind, certificate::vote_sign_bytes, ids::Hash,
@@ -126,7 +128,7 @@ fn a_scrub_finds_damaged_blocks_and_only_valid_replacements_repair_them() {
     assert_eq!(chain.head().height(), Height(12));
     assert_eq!(noted(&chain), [0_u64; 0], "nobody has read them");
     let error = chain.block(Height(9)).unwrap_err();
-    assert!(matches!(error, StorageError::Damaged { .. }), "{error}");
+    assert_matches!(error, StorageError::Damaged { .. });
     assert!(chain.raw_receipts(Height(3)).is_err());
     assert_eq!(chain.raw_blocks(Height(1), 100, 1 << 20).unwrap().len(), 2);
     assert_eq!(noted(&chain), [3, 9]);

@@ -20,14 +20,12 @@ pub enum AgentEffect {
     AnswerDirective {
         /// The caller that waits for the answer.
         ticket: ReplyTicket,
-        /// The answer.
         answer: Box<DirectiveAnswer>,
     },
     /// Report to the gossip layer what it should do with a record that a peer sent.
     ReportJudgement {
         /// The caller that waits for the judgement.
         ticket: ReplyTicket,
-        /// The judgement.
         judgement: GossipJudgement,
     },
     /// Durably store a draft and the block that it adopts. The result comes back as
@@ -37,7 +35,6 @@ pub enum AgentEffect {
         task_id: u64,
         /// The ballot of the directive.
         ballot: Ballot,
-        /// The draft.
         draft: Arc<EpochRecord>,
         /// The adopted block, if this node has it.
         adopted_block: Option<Bytes>,
@@ -49,7 +46,6 @@ pub enum AgentEffect {
     ActivateRecord {
         /// Identifies the task in the result.
         task_id: u64,
-        /// The record.
         record: Arc<SignedRecord>,
         /// The adopted block, if this node has it.
         adopted_block: Option<Bytes>,
@@ -63,7 +59,6 @@ pub enum AgentEffect {
     FetchBlock {
         /// Identifies the task in the result.
         task_id: u64,
-        /// The hash of the block.
         block_hash: Hash,
         /// The peers that should have the block. They are asked first.
         peers_with_block: Vec<PublicKey>,

@@ -40,7 +40,6 @@ pub struct LocalView {
     pub chain_authority_generation: u64,
     /// The last block of the chain.
     pub head: SealStatementHead,
-    /// The validators of the next block.
     pub next_block_validators: Arc<ValidatorSet>,
     /// The validator sets of the most recent epochs, including the epoch in force.
     pub recent_validator_sets: Arc<ValidatorSets>,
@@ -175,7 +174,6 @@ pub enum AgentEvent {
     /// The registry sent a directive. The agent replies with
     /// [`AgentEffect::AnswerDirective`](super::AgentEffect::AnswerDirective).
     Directive {
-        /// The directive.
         directive: Box<Directive>,
         /// The caller that waits for the answer.
         ticket: ReplyTicket,

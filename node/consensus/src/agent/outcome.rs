@@ -83,7 +83,6 @@ pub enum DirectiveError {
     DraftSuperseded {
         /// The epoch in force.
         current_epoch: Epoch,
-        /// The epoch of the draft.
         draft_epoch: Epoch,
     },
     /// The node is unfit, so it may not know everything that its key has signed.

@@ -27,7 +27,7 @@ use crate::{
     test_support::{chain, key, member, set},
 };
 
-const MINUTE: Duration = Duration::from_secs(60);
+const MINUTE: Duration = Duration::from_mins(1);
 const TICKET: ReplyTicket = ReplyTicket(7);
 /// The epoch in force.
 const EPOCH: Epoch = Epoch(3);

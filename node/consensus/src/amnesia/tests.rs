@@ -75,7 +75,7 @@ fn the_startup_check_for_lost_votes_passes_once_enough_distinct_other_validators
         check.note_answer(&blank(200, 0, false));
         for other in 0..wanted {
             assert!(
-                !check.may_sign(Duration::from_secs(60), &me, &set),
+                !check.may_sign(Duration::from_mins(1), &me, &set),
                 "n = {n}"
             );
             check.note_answer(&blank(other + 2, 0, false));

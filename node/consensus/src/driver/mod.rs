@@ -87,11 +87,9 @@ use crate::{
 pub struct Lock {
     /// Epoch of the lock. Rounds of different epochs cannot be compared.
     pub epoch: Epoch,
-    /// Height of the block.
     pub height: Height,
     /// Round of the precommit.
     pub round: Round,
-    /// Hash of the block.
     pub block_hash: Hash,
     /// The proof-of-lock: a quorum's prevotes for the block. `None` if this node has lost it.
     pub proof_of_lock: Option<PolkaCertificate>,

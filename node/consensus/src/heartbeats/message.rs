@@ -20,7 +20,6 @@ pub struct PeerHeartbeat {
     pub epoch: Epoch,
     /// The height that the author is deciding.
     pub height: Height,
-    /// The author.
     pub validator: PublicKey,
     /// Increases with each heartbeat of the author, also across restarts, to expose replays.
     pub sequence: u64,
@@ -50,7 +49,6 @@ impl PeerHeartbeat {
 /// A heartbeat with its author's signature.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct SignedHeartbeat {
-    /// The heartbeat.
     pub heartbeat: PeerHeartbeat,
     /// Signature of [`PeerHeartbeat::validator`].
     pub signature: Signature,

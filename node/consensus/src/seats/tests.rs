@@ -6,7 +6,7 @@ use axolotl_common::{
 use super::*;
 use crate::test_support::{chain, key, member, set};
 
-const DELAY: Duration = Duration::from_secs(600);
+const DELAY: Duration = Duration::from_mins(10);
 
 fn authorities() -> GenesisAuthorities {
     GenesisAuthorities {

@@ -71,7 +71,6 @@ pub enum EngineError {
     /// A decided block cannot be executed.
     #[error("the decided block {block} cannot be executed: {why}")]
     DecidedBlockNotExecutable {
-        /// Hash of the block.
         block: Hash,
         /// Why the execution failed.
         why: Box<ExecutionRefusal>,
@@ -82,9 +81,7 @@ pub enum EngineError {
     /// A thread did not start.
     #[error("the {name} thread did not start: {source}")]
     ThreadNotStarted {
-        /// Name of the thread.
         name: &'static str,
-        /// The operating system's error.
         source: io::Error,
     },
     /// A task of the agent panicked.
@@ -117,9 +114,7 @@ pub enum ChainConflict {
          {in_force} into force there: one of the two is a fork"
     )]
     DecidedByEndedEpoch {
-        /// Hash of the block.
         block: Hash,
-        /// Height of the block.
         height: Height,
         /// The epoch whose validators decided the block.
         decided_by: Epoch,

@@ -10,7 +10,7 @@ use axolotl_common::registry_api::FinalityLatency;
 use parking_lot::{Mutex, MutexGuard};
 
 /// Blocks that were committed longer ago than this do not count.
-const WINDOW: Duration = Duration::from_secs(60);
+const WINDOW: Duration = Duration::from_mins(1);
 /// Limit on the stored samples. It allows 17 blocks per second of the window, which is more than a
 /// chain decides over a network.
 const MAX_BLOCKS: usize = 1_024;

@@ -233,7 +233,6 @@ pub struct EngineStatus {
 /// A planned epoch record that is not yet in a block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PendingRecordStatus {
-    /// The record.
     pub signed_record: Arc<SignedRecord>,
     /// Why this node would not yet vote for a block with the record.
     pub objection_to_voting: Option<SeatChangeObjection>,
@@ -298,17 +297,13 @@ impl EngineStatus {
 pub struct EngineParts {
     /// The key of this node.
     pub key: KeyPair,
-    /// The chain.
     pub chain: Chain,
-    /// The txpool.
     pub txpool: TxPool,
-    /// The consensus log.
     pub consensus_log: ConsensusLog,
     /// What the previous run of this node left on disk.
     pub previous_run: PreviousRunState,
     /// The ID of this node's data directory.
     pub volume: VolumeId,
-    /// The network.
     pub network: Network,
     /// How often the data directory has been started.
     pub data_dir_start_count: u64,

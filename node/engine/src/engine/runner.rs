@@ -60,7 +60,7 @@ use super::{
 };
 
 /// A delay long enough to stand for "no timer is set".
-const FAR_FUTURE: Duration = Duration::from_secs(3_600);
+const FAR_FUTURE: Duration = Duration::from_hours(1);
 /// Limit on the inbox messages that are handled together. The effects of the first message wait for
 /// the last one, and checking the signatures of this many votes takes two milliseconds.
 const MAX_INBOUND_BATCH: usize = 32;

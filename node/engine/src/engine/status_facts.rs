@@ -68,7 +68,6 @@ pub(super) fn encode_vote(vote: &SignedVote) -> Bytes {
 /// times converted to the process's clock.
 #[derive(Clone, Copy, Debug)]
 pub struct VoteArrival {
-    /// The validator.
     pub validator: PublicKey,
     /// The highest height at which the validator has voted.
     pub highest_voted_height: Height,

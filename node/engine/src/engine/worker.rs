@@ -66,7 +66,6 @@ const MAX_CACHED_EXECUTIONS: usize = 8;
 pub(super) enum WorkerJob {
     /// Build a block on top of the head.
     Build {
-        /// Height of the block.
         height: Height,
         /// Round in which the block will be proposed.
         round: Round,
@@ -101,11 +100,9 @@ pub(super) enum WorkerJob {
     },
     /// Execute a proposed block, to decide whether this node may prevote for it.
     Check {
-        /// Height of the block.
         height: Height,
         /// Round in which the block was proposed.
         round: Round,
-        /// Hash of the block.
         block: Hash,
         /// The encoded block.
         bytes: Bytes,
@@ -142,7 +139,6 @@ pub(super) enum WorkerJob {
     },
     /// Put a recovery or forced record into force. A conflict with the chain ends the process.
     ActivateRecord {
-        /// The record.
         record: Arc<SignedRecord>,
         /// The encoded block that the record adopts. With `None`, the staged block is used.
         adopted_block: Option<Bytes>,
@@ -154,7 +150,6 @@ pub(super) enum WorkerJob {
     StageDraft {
         /// The ballot of the registry's directive.
         ballot: Ballot,
-        /// The draft.
         draft: Arc<EpochRecord>,
         /// The encoded block that the draft adopts, if the chain does not hold that block.
         adopted_block: Option<Bytes>,
@@ -189,13 +184,10 @@ pub(super) enum WorkerOutput {
     HeavyBlockStarted(HeavyBlockAnnouncement),
     /// A block was built.
     Built {
-        /// Height of the block.
         height: Height,
         /// Round for which the block was requested.
         round: Round,
-        /// Hash of the block.
         block: Hash,
-        /// The encoded block.
         block_bytes: Bytes,
         /// Number of transactions in the block.
         transaction_count: usize,
@@ -204,11 +196,9 @@ pub(super) enum WorkerOutput {
     },
     /// The execution of a proposed block has finished, or was interrupted.
     Checked {
-        /// Height of the block.
         height: Height,
         /// Round in which the block was proposed.
         round: Round,
-        /// Hash of the block.
         block: Hash,
         /// The result of the execution.
         verdict: ExecutionVerdict,

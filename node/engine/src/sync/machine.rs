@@ -55,7 +55,7 @@ const QUICK_ANSWER_TIME: Duration = Duration::from_secs(2);
 const SPEED_PERIOD: Duration = Duration::from_secs(2);
 /// Time for which a peer that has lost against a hedge is passed over for faster ones. Each of its
 /// requests could delay the node by another [`OVERDUE_AGE`].
-const SLOW_PEER_TTL: Duration = Duration::from_secs(60);
+const SLOW_PEER_TTL: Duration = Duration::from_mins(1);
 /// Back-off after a peer's first failure. It doubles with each further one.
 pub(crate) const MIN_BACKOFF: Duration = Duration::from_millis(200);
 /// Longest back-off of a peer.
@@ -233,7 +233,6 @@ impl OpenRequest {
 /// The hedges of an overdue request.
 #[derive(Debug)]
 struct HedgedBlockRequest {
-    /// The overdue request.
     overdue_request: OpenRequest,
     /// The hedge that is open, if any.
     hedge: Option<OpenRequest>,

@@ -59,7 +59,6 @@ pub(crate) use evm::intrinsic_gas;
 pub struct BlockAttributes {
     /// Seconds since 1970; not below the parent's.
     pub timestamp_secs: u64,
-    /// Key of the builder.
     pub builder_key: PublicKey,
     /// EIP-7685 requests. Those that the block may not carry are left out of it.
     pub requests: Vec<Bytes>,
@@ -115,11 +114,8 @@ pub enum SenderSkipReason {
 /// A block with everything that follows from it. Nothing of it is stored or applied yet.
 #[derive(Clone, Debug)]
 pub struct ExecutedBlock {
-    /// The block.
     pub block: Block,
-    /// Its hash.
     pub hash: B256,
-    /// Its encoding.
     pub encoded_block: Bytes,
     /// Receipts of its transactions, in their order.
     pub receipts: Vec<Receipt>,
@@ -205,9 +201,7 @@ pub enum InvalidBlock {
     Transaction {
         /// The transaction's index in the block.
         index: usize,
-        /// Its hash.
         hash: B256,
-        /// Cause.
         why: Box<TransactionError>,
     },
 }
@@ -232,7 +226,6 @@ pub enum ExecutionError {
 /// A client's call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CallRequest {
-    /// Caller.
     pub from: Address,
     /// Callee; without one, `input` creates a contract.
     pub to: Option<Address>,
@@ -261,9 +254,7 @@ pub struct CallRequest {
 pub struct StateOverride {
     /// Balance, wei.
     pub balance: Option<U256>,
-    /// Nonce.
     pub nonce: Option<u64>,
-    /// Code.
     pub code: Option<Bytes>,
     /// Replaces the whole storage: unlisted slots are zero. Cannot be combined with `state_diff`.
     pub state: Option<BTreeMap<B256, B256>>,
@@ -285,7 +276,6 @@ pub enum CallOutcome {
         output: Bytes,
         /// Gas that it used, after refunds.
         gas_used: u64,
-        /// Logs.
         logs: Vec<Log>,
     },
     /// The call reverted.
@@ -310,7 +300,6 @@ pub enum CallError {
     /// The call would not be valid as a transaction.
     #[error("err: {why} (supplied gas {gas})")]
     Transaction {
-        /// Cause.
         why: TransactionError,
         /// Gas limit that it was tried with.
         gas: u64,
@@ -318,7 +307,6 @@ pub enum CallError {
     /// The call would not be valid as a transaction, whatever its gas limit.
     #[error("failed with {gas} gas: {why}")]
     Estimate {
-        /// Cause.
         why: TransactionError,
         /// Gas limit that it was tried with.
         gas: u64,
@@ -349,11 +337,9 @@ pub enum CallError {
         "account {account} has {slots} slots, and 'state' can replace at most {limit}; name the changed ones in 'stateDiff'"
     )]
     LargeStorage {
-        /// The account.
         account: Address,
         /// The number of its storage slots.
         slots: u64,
-        /// The limit.
         limit: u64,
     },
     /// The store failed.

@@ -29,7 +29,6 @@ pub struct BlockMembership<'a> {
 /// The record of a recovery or forced epoch that has no block yet.
 #[derive(Clone, Copy, Debug)]
 pub struct DueEpochRecord<'a> {
-    /// The record.
     pub signed_record: &'a SignedRecord,
     /// The validator set that the record replaces.
     pub preceding_validator_set: &'a ValidatorSet,

@@ -50,11 +50,9 @@ const LOG_BYTES: usize = 512;
 /// What a simulation starts from, and how it treats its calls.
 #[derive(Clone, Copy)]
 pub struct SimulationContext<'a> {
-    /// The chain.
     pub spec: &'a ChainSpec,
     /// The header of the block on top of which the simulation starts.
     pub parent: &'a Header,
-    /// The parent's hash.
     pub parent_hash: B256,
     /// The state after the parent.
     pub parent_state: &'a dyn FlatState,
@@ -75,7 +73,6 @@ pub struct BlockToSimulate {
     pub header: Header,
     /// The state overrides that are applied before the block.
     pub state_overrides: StateOverrides,
-    /// Its calls.
     pub calls: Vec<CallRequest>,
 }
 
@@ -95,7 +92,6 @@ pub struct SimulatedCallResult {
 /// The result of a simulated block.
 #[derive(Clone, Debug)]
 pub struct SimulatedBlockResult {
-    /// Its header.
     pub header: Header,
     /// Hash of the header.
     pub hash: B256,
@@ -113,7 +109,6 @@ pub enum SimulationError {
     /// A call is not valid as a transaction.
     #[error("err: {why} (supplied gas {gas})")]
     Transaction {
-        /// Cause.
         why: TransactionError,
         /// Its gas limit.
         gas: u64,

@@ -75,10 +75,7 @@ pub enum TraceError {
     TooLarge,
     /// There is no such tracer, or it has no such settings.
     #[error("tracer: {detail}")]
-    Tracer {
-        /// Cause.
-        detail: String,
-    },
+    Tracer { detail: String },
     /// The transaction cannot be executed at its position in the block.
     #[error("tracing failed: {0}")]
     Transaction(TransactionError),

@@ -20,7 +20,6 @@ use crate::{
 /// An account of `alloc` without its storage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AllocAccount {
-    /// Its address.
     pub address: Address,
     /// The account, with the storage root of an empty trie.
     pub account: Account,

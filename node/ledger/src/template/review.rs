@@ -95,7 +95,6 @@ pub enum GenesisFieldIssue {
     Future {
         /// The timestamp of block 0, in Unix seconds.
         time: u64,
-        /// The present time.
         now: u64,
     },
     /// A full block may not fit into a round.

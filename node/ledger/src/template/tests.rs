@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use serde_json::{Value, json};
 
 use super::*;
@@ -216,10 +218,10 @@ fn genesis_template_errors_name_the_offending_field_or_format() {
     let huge = error(with("gasLimit", json!("0x1fffffffffffff"))).to_string();
     assert!(huge.contains("lower gasLimit to 20400000"), "{huge}");
     let large = read(&with("gasLimit", json!("3000000000")));
-    assert!(matches!(
+    assert_matches!(
         issues(&large)[..],
         [("gasLimit", GenesisFieldIssue::Slow(_))]
-    ));
+    );
 }
 
 #[test]

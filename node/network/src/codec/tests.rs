@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use axolotl_common::{
     CommitCertificate, EpochRecord, KeyPair, Member, NodeId, PublicKey, Round, Signature, VolumeId,
     membership::RecordKind,
@@ -222,7 +224,7 @@ async fn too_long_and_malformed_messages_differ_from_broken_streams() {
     let long = vec![0; MAX_STATUS_BYTES + 1];
     for bad in [long.as_slice(), &[0xff; 40]] {
         let read = statuses().read_request(&name(), &mut &*bad).await.unwrap();
-        assert!(matches!(read, InboundRequest::Bad(_)), "{read:?}");
+        assert_matches!(read, InboundRequest::Bad(_));
     }
     let read = statuses().read_request(&name(), &mut [].as_slice()).await;
     assert_eq!(read.unwrap_err().kind(), UnexpectedEof);
@@ -279,7 +281,7 @@ async fn a_status_or_a_request_near_overflow_does_not_decode() {
         .read_request(&name(), &mut bytes.as_slice())
         .await
         .unwrap();
-    assert!(matches!(read, InboundRequest::Bad(_)), "{read:?}");
+    assert_matches!(read, InboundRequest::Bad(_));
 }
 
 #[test]
@@ -340,16 +342,13 @@ fn a_long_version_is_cut_by_the_sender_and_refused_by_the_receiver() {
     assert_eq!(wire.software_version.len(), MAX_VERSION_LEN);
     assert!(PeerStatus::try_from(wire.clone()).is_ok());
     wire.software_version.push('x');
-    assert!(matches!(
+    assert_matches!(
         PeerStatus::try_from(wire.clone()),
         Err(WireError::TooLarge { .. })
-    ));
+    );
     wire.software_version.clear();
     wire.receiver_highest_vote = Some(ByteBuf::from(vec![0; MAX_VOTE_BYTES + 1]));
-    assert!(matches!(
-        PeerStatus::try_from(wire),
-        Err(WireError::TooLarge { .. })
-    ));
+    assert_matches!(PeerStatus::try_from(wire), Err(WireError::TooLarge { .. }));
 }
 
 #[test]
@@ -371,12 +370,12 @@ fn proofs_and_records_are_bounded_and_checked() {
         with(Vec::new(), vec![0; MAX_PROOF_BYTES + 1]),
         with(vec![vec![0; MAX_RECORD_BYTES + 1]], good.clone()),
     ] {
-        assert!(matches!(long, Err(WireError::TooLarge { .. })), "{long:?}");
+        assert_matches!(long, Err(WireError::TooLarge { .. }));
     }
     for bad in [vec![], vec![0], vec![1; 200], vec![0xff; 100]] {
         let as_record = with(vec![bad.clone()], good.clone());
         for read in [with(Vec::new(), bad), as_record] {
-            assert!(matches!(read, Err(WireError::Malformed { .. })), "{read:?}");
+            assert_matches!(read, Err(WireError::Malformed { .. }));
         }
     }
     let most = CommitCertificate {
@@ -454,8 +453,8 @@ fn batches_of_transactions_are_bounded() {
     );
     assert!(encode_transactions(&[], 500, 2).is_empty());
     let error = |bytes: &[u8]| decode_transactions(bytes, 500, 2).unwrap_err();
-    assert!(matches!(error(&[0; 501]), WireError::TooLarge { .. }));
-    assert!(matches!(error(&[3, 0, 0, 0]), WireError::TooLarge { .. }));
+    assert_matches!(error(&[0; 501]), WireError::TooLarge { .. });
+    assert_matches!(error(&[3, 0, 0, 0]), WireError::TooLarge { .. });
     for bad in [
         "",
         "01",

@@ -66,7 +66,7 @@ mod tests {
         delay.reset(ms(20));
         (&mut delay).await;
         assert!(began.elapsed() >= ms(40), "it resolved before");
-        let mut far = Delay::new(Duration::from_secs(3_600));
+        let mut far = Delay::new(Duration::from_hours(1));
         far.reset(Duration::ZERO);
         far.await;
     }

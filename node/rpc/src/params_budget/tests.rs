@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use futures::FutureExt;
 use serde_json::value::RawValue;
 
@@ -14,7 +16,7 @@ fn large_parameters_wait_for_memory_and_usual_ones_do_not() {
     };
     let held = [19_000, 19_000].map(|objects| reserve(objects).unwrap().unwrap());
     assert!(reserve(19_000).is_none(), "the third one waits");
-    assert!(matches!(reserve(10), Some(Ok(None))));
+    assert_matches!(reserve(10), Some(Ok(None)));
     drop(held);
-    assert!(matches!(reserve(19_000), Some(Ok(Some(_)))));
+    assert_matches!(reserve(19_000), Some(Ok(Some(_))));
 }

@@ -14,7 +14,7 @@ use crate::{RpcLimits, call::Caller, http::process};
 fn chain() -> Fixture {
     Fixture::new(RpcLimits {
         max_response_bytes: 1 << 20,
-        call_timeout: Duration::from_secs(120),
+        call_timeout: Duration::from_mins(2),
         ..RpcLimits::default()
     })
 }

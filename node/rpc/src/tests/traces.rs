@@ -13,7 +13,7 @@ const TARGET: Address = Address::repeat_byte(0x42);
 /// Limits that no trace here reaches by time, however busy the machine is.
 fn unhurried() -> RpcLimits {
     RpcLimits {
-        call_timeout: std::time::Duration::from_secs(120),
+        call_timeout: std::time::Duration::from_mins(2),
         ..RpcLimits::default()
     }
 }

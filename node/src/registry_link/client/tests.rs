@@ -424,7 +424,7 @@ async fn a_trigger_sends_a_heartbeat_ahead_of_schedule() {
             equivocation_evidence: Vec::new(),
         },
         presence_update_sender: updates,
-        heartbeat_interval: Some(Duration::from_secs(3_600)),
+        heartbeat_interval: Some(Duration::from_hours(1)),
         node_label: watch::Sender::new(NodeId::numbered(1)),
         heartbeat_trigger: Arc::clone(&prompt),
         is_admitted: watch::Sender::new(false),

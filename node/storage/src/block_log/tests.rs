@@ -1,4 +1,4 @@
-use std::fs;
+use std::{assert_matches, fs};
 
 use alloy_consensus::TxType;
 use axolotl_common::{CommitCertificate, Epoch, Hash, Round};
@@ -211,15 +211,12 @@ fn damage_and_repair(first_compressed: u64) {
     for checkpoint in [20, 5] {
         let (log, report) = open(dir.path(), checkpoint, ends[checkpoint as usize]);
         let error = log.read(Height(12)).unwrap_err();
-        assert!(
-            matches!(
-                error,
-                BlockLogError::Damaged {
-                    height: Height(12),
-                    ..
-                }
-            ),
-            "{error}"
+        assert_matches!(
+            error,
+            BlockLogError::Damaged {
+                height: Height(12),
+                ..
+            }
         );
         let expected = if checkpoint < 12 {
             vec![(Height(12), Height(12))]

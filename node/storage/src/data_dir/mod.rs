@@ -79,7 +79,6 @@ pub enum DataDirError {
         path.display()
     )]
     Locked {
-        /// The directory.
         path: PathBuf,
         /// Contents of the lock file.
         pid: String,
@@ -92,7 +91,6 @@ pub enum DataDirError {
         path.display()
     )]
     Newer {
-        /// The directory.
         path: PathBuf,
         /// Its version.
         found: u32,
@@ -104,7 +102,6 @@ pub enum DataDirError {
         path.display()
     )]
     OtherChain {
-        /// The directory.
         path: PathBuf,
         /// Chain id and genesis hash on disk.
         found: String,
@@ -116,44 +113,26 @@ pub enum DataDirError {
     GenesisFile(#[from] GenesisFileError),
     /// The file is not a valid genesis document.
     #[error("{}: {source}", path.display())]
-    Genesis {
-        /// The document.
-        path: PathBuf,
-        /// Cause.
-        source: GenesisError,
-    },
+    Genesis { path: PathBuf, source: GenesisError },
     /// A file is damaged or inconsistent.
     #[error("{} is damaged: {why}; {advice}", path.display())]
     Damaged {
-        /// The file.
         path: PathBuf,
-        /// Cause.
         why: String,
-        /// Advice for the operator.
         advice: &'static str,
     },
     /// The key cannot be decrypted.
     #[error("{}: {fault}", path.display())]
-    Key {
-        /// The key file.
-        path: PathBuf,
-        /// Cause.
-        fault: KeyFileFault,
-    },
+    Key { path: PathBuf, fault: KeyFileFault },
     /// The name of a record is invalid.
     #[error("{name:?} is not a valid record name")]
-    RecordName {
-        /// The given name.
-        name: String,
-    },
+    RecordName { name: String },
 }
 
 /// Identity of a data directory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VolumeIdentity {
-    /// Volume id.
     pub volume_id: VolumeId,
-    /// Public key.
     pub public_key: PublicKey,
 }
 

@@ -1,4 +1,4 @@
-use std::{fs, os::unix::fs::PermissionsExt};
+use std::{assert_matches, fs, os::unix::fs::PermissionsExt};
 
 use axolotl_common::{
     Member,
@@ -163,10 +163,7 @@ fn another_chain_is_refused() {
     dir.set_genesis(&genesis(1)).unwrap();
     let error = dir.set_genesis(&genesis(2)).unwrap_err().to_string();
     assert!(error.contains("use another data directory"), "{error}");
-    assert!(matches!(
-        dir.set_genesis(b"{}"),
-        Err(DataDirError::Genesis { .. })
-    ));
+    assert_matches!(dir.set_genesis(b"{}"), Err(DataDirError::Genesis { .. }));
 }
 
 #[test]
@@ -203,13 +200,13 @@ fn a_genesis_file_is_read_when_it_is_new_or_has_changed() {
     assert_eq!(dir.genesis_taken_from(&path).unwrap(), None);
     let other = read_genesis(&path, files.path()).unwrap();
     let error = dir.import_genesis(&path, &other).unwrap_err();
-    assert!(matches!(error, DataDirError::OtherChain { .. }), "{error}");
+    assert_matches!(error, DataDirError::OtherChain { .. });
 
     // The copy in the directory is compared with its hash when it has changed.
     for damaged in [&genesis(1_000_000)[..], b"{\"config\":", b"{}"] {
         fs::write(dir.genesis_path(), damaged).unwrap();
         let error = dir.genesis_head().unwrap_err();
-        assert!(matches!(error, DataDirError::Damaged { .. }), "{error}");
+        assert_matches!(error, DataDirError::Damaged { .. });
     }
 }
 
@@ -236,7 +233,7 @@ fn an_encrypted_key_needs_its_password() {
     assert_eq!(open(Some("other")).unwrap(), key);
     let running = DataDir::open_with(root.path(), Some("other")).unwrap();
     let error = change(Some("other"), None).unwrap_err();
-    assert!(matches!(error, DataDirError::Locked { .. }), "{error}");
+    assert_matches!(error, DataDirError::Locked { .. });
     drop(running);
 }
 
@@ -294,10 +291,7 @@ fn the_scrub_finds_damage_that_keeps_size_and_time_of_the_genesis() {
             dir.genesis_head().map(drop),
             dir.scrub_genesis(),
         ] {
-            assert!(
-                matches!(found, Err(DataDirError::Damaged { .. })),
-                "{found:?}"
-            );
+            assert_matches!(found, Err(DataDirError::Damaged { .. }));
         }
 
         // Another node's copy may be formatted differently.
@@ -332,7 +326,7 @@ fn a_genesis_summary_substitutes_for_the_full_genesis_file_until_that_arrives() 
     fs::write(&path, genesis(2)).unwrap();
     let strange = read_genesis(&path, files.path()).unwrap();
     let error = dir.import_genesis(&path, &strange).unwrap_err();
-    assert!(matches!(error, DataDirError::OtherChain { .. }), "{error}");
+    assert_matches!(error, DataDirError::OtherChain { .. });
     fs::write(&path, genesis(1)).unwrap();
     let head = read_genesis(&path, files.path()).unwrap();
     dir.import_genesis(&path, &head).unwrap();
@@ -344,7 +338,7 @@ fn a_genesis_summary_substitutes_for_the_full_genesis_file_until_that_arrives() 
     fs::remove_file(other.genesis_path()).unwrap();
     fs::write(damaged, b"{}").unwrap();
     let error = other.genesis_head().unwrap_err();
-    assert!(matches!(error, DataDirError::Damaged { .. }), "{error}");
+    assert_matches!(error, DataDirError::Damaged { .. });
 }
 
 #[test]

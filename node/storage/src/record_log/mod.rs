@@ -94,13 +94,11 @@ pub enum RecordLogError {
     /// The record is missing or damaged.
     #[error("{} is damaged at byte {offset} (log position {position}): {why}", path.display())]
     Damaged {
-        /// The segment.
         path: PathBuf,
         /// Position in the log.
         position: u64,
         /// Offset in the segment.
         offset: u64,
-        /// Cause.
         why: &'static str,
     },
 }
@@ -115,7 +113,6 @@ impl RecordLogError {
 /// A range of bytes in the log that cannot be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnreadableRange {
-    /// The segment.
     pub segment_path: PathBuf,
     /// Position in the log.
     pub log_position: u64,

@@ -1,4 +1,4 @@
-use std::fs::OpenOptions;
+use std::{assert_matches, fs::OpenOptions};
 
 use proptest::prelude::*;
 
@@ -114,7 +114,7 @@ fn empty_and_oversized_records_are_refused() {
     let (mut log, ..) = open(dir.path());
     for bytes in [0, 1025] {
         let error = log.append(&[&vec![1; bytes]]).unwrap_err();
-        assert!(matches!(error, RecordLogError::Size { .. }), "{error}");
+        assert_matches!(error, RecordLogError::Size { .. });
         assert!(!error.is_fatal());
     }
     log.append(&[&[1; 1024]]).unwrap();
@@ -300,11 +300,8 @@ fn after_a_failed_write_nothing_is_accepted() {
     log.sync().unwrap();
     log.break_writes().unwrap();
     assert!(log.append(&[b"two"]).unwrap_err().is_fatal());
-    assert!(matches!(
-        log.append(&[b"three"]),
-        Err(RecordLogError::Refused(_))
-    ));
-    assert!(matches!(log.sync(), Err(RecordLogError::Refused(_))));
+    assert_matches!(log.append(&[b"three"]), Err(RecordLogError::Refused(_)));
+    assert_matches!(log.sync(), Err(RecordLogError::Refused(_)));
     drop(log);
     assert_eq!(open(dir.path()).2, vec![b"one".to_vec()]);
 }

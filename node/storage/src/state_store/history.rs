@@ -62,7 +62,6 @@ impl StateHistoryRetention {
 /// A reverse diff: the values that one block overwrote.
 #[derive(Debug)]
 pub struct ReverseDiff {
-    /// Height of the block.
     pub height: u64,
     /// Its timestamp, seconds since 1970.
     pub timestamp_secs: u64,

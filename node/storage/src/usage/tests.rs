@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use alloy_primitives::keccak256;
 
 use super::*;
@@ -63,16 +65,16 @@ fn a_file_that_is_longer_than_its_header_says_is_measured() {
 fn a_missing_open_or_damaged_store_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let refusal = || DiskUsage::of(dir.path()).unwrap_err();
-    assert!(matches!(refusal(), DiskUsageError::NoStore(_)));
+    assert_matches!(refusal(), DiskUsageError::NoStore(_));
     drop(filled(dir.path()));
     let running = DataDir::open(dir.path()).unwrap();
-    assert!(matches!(refusal(), DiskUsageError::InUse(_)));
+    assert_matches!(refusal(), DiskUsageError::InUse(_));
     drop(running);
     DiskUsage::of(dir.path()).unwrap();
     let path = dir.path().join("state.redb");
     let mut bytes = fs::read(&path).unwrap();
     bytes[100] ^= 1;
     fs::write(&path, &bytes).unwrap();
-    assert!(matches!(refusal(), DiskUsageError::Store(error) if error.is_damage()));
+    assert_matches!(refusal(), DiskUsageError::Store(error) if error.is_damage());
     assert!(fs::read(&path).unwrap() == bytes, "the header stays");
 }

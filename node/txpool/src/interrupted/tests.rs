@@ -1,4 +1,4 @@
-use std::{sync::Arc, time::Duration};
+use std::{assert_matches, sync::Arc, time::Duration};
 
 use alloy_primitives::{Address, B256};
 use axolotl_ledger::Tx;
@@ -58,7 +58,7 @@ fn slow_transactions_stay_out_of_ordinary_blocks_and_are_offered_singly_in_rotat
 
 #[test]
 fn empty_blocks_drop_no_transactions_during_the_grace_period_for_slow_blocks() {
-    for (excuse, left) in [(Duration::from_secs(3_600), 1), (Duration::ZERO, 0)] {
+    for (excuse, left) in [(Duration::from_hours(1), 1), (Duration::ZERO, 0)] {
         let pool = pool_with(&[tx(0, 0, 9 * GWEI, GWEI)]);
         pool.excuse_empty_blocks(excuse);
         for _ in 0..1_000 {
@@ -93,7 +93,7 @@ fn a_transaction_dropped_as_too_slow_is_refused_when_resent_but_can_be_replaced(
     // Gossip does not bring it back, and a client gets the reason.
     assert!(pool.knows(&victim));
     let refused = add(&pool, &own[1]).unwrap_err();
-    assert!(matches!(refused, TxPoolError::SetAside));
+    assert_matches!(refused, TxPoolError::SetAside);
     assert!(!refused.is_retryable());
     // What is behind it is queued, not lost.
     let content = pool.content();
@@ -119,14 +119,14 @@ fn a_transaction_dropped_as_too_slow_is_forgotten_once_its_nonce_is_used() {
     by_block.on_block(&[another], &|_| rich(2), BASE_FEE);
     assert!(!by_block.knows(&own[1].hash()));
     let late = add(&by_block, &own[1]).unwrap_err();
-    assert!(matches!(late, TxPoolError::NonceTooLow { .. }), "{late}");
+    assert_matches!(late, TxPoolError::NonceTooLow { .. });
 
     // Of an account that has nothing else in the pool.
     let by_state = pool_with(&own[..1]);
     by_state.set_aside(&own[0].hash());
     assert!(by_state.is_empty() && by_state.knows(&own[0].hash()));
     let late = by_state.add(Arc::clone(&own[0]), TxOrigin::Local, rich(1));
-    assert!(matches!(late, Err(TxPoolError::NonceTooLow { .. })));
+    assert_matches!(late, Err(TxPoolError::NonceTooLow { .. }));
     assert!(!by_state.knows(&own[0].hash()));
 }
 

@@ -20,7 +20,7 @@ const MAX_EVICTIONS: usize = 256;
 /// A transaction behind a missing nonce is kept at least this long, and at most twice as long.
 /// Clients that send out of order close their gaps within seconds, and would be refused if
 /// abandoned transactions kept filling the places.
-const QUEUED_TTL: Duration = Duration::from_secs(10 * 60);
+const QUEUED_TTL: Duration = Duration::from_mins(10);
 
 /// The last search for expired transactions.
 #[derive(Clone, Copy, Debug, Default)]

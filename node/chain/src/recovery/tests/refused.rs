@@ -1,5 +1,7 @@
 //! Records and drafts that have no place on a chain.
 
+use std::assert_matches;
+
 use axolotl_common::{
     Epoch, EpochRecord, Hash,
     membership::RecordKind,
@@ -133,12 +135,9 @@ fn a_malformed_or_invalid_recovery_record_is_refused_and_changes_nothing() {
         sign(&chain, bare, &enough),
     ] {
         let refused = chain.recovery().activate(&false_one, None).unwrap_err();
-        assert!(
-            matches!(
-                refused,
-                RecordActivationError::Rejected(RecordRejection::Malformed(_))
-            ),
-            "{refused}"
+        assert_matches!(
+            refused,
+            RecordActivationError::Rejected(RecordRejection::Malformed(_))
         );
     }
     let changes: [(&str, Change); 8] = [
@@ -231,23 +230,17 @@ fn a_recovery_is_refused_if_the_block_it_finalises_differs_or_fails_to_execute()
         (&unsound, &bad_state.encode()[..]),
     ] {
         let refused = chain.recovery().activate(record, Some(bytes)).unwrap_err();
-        assert!(
-            matches!(
-                refused,
-                RecordActivationError::Rejected(RecordRejection::AdoptedBlock(_))
-            ),
-            "{refused}"
+        assert_matches!(
+            refused,
+            RecordActivationError::Rejected(RecordRejection::AdoptedBlock(_))
         );
         let staged = chain
             .recovery()
             .stage(ballot(1), &record.record, Some(bytes))
             .unwrap_err();
-        assert!(
-            matches!(
-                staged,
-                RecordActivationError::Rejected(RecordRejection::AdoptedBlock(_))
-            ),
-            "{staged}"
+        assert_matches!(
+            staged,
+            RecordActivationError::Rejected(RecordRejection::AdoptedBlock(_))
         );
     }
     assert_eq!(chain.head().height_and_epoch(), (3, Epoch(0)));

@@ -1,6 +1,9 @@
 //! What backfill defers or accepts, and the copies of history that no running node holds.
 
-use std::time::{Duration, Instant};
+use std::{
+    assert_matches,
+    time::{Duration, Instant},
+};
 
 use alloy_consensus::{SignableTransaction, TxEip1559, TxEnvelope};
 use alloy_eips::eip2718::Encodable2718;
@@ -85,10 +88,7 @@ fn a_forged_certificate_that_backfill_missed_is_detected_on_use_and_repaired() {
         chain.raw_blocks(Height(95), 10, usize::MAX).unwrap().len(),
         5
     );
-    assert!(matches!(
-        chain.certificate(height),
-        Err(StorageError::Damaged { .. })
-    ));
+    assert_matches!(chain.certificate(height), Err(StorageError::Damaged { .. }));
     assert!(
         chain
             .snapshots()

@@ -1,5 +1,7 @@
 //! Receipt proofs, whose verifier follows the epochs as a joining node does.
 
+use std::assert_matches;
+
 use axolotl_common::{
     ApprovableDecision, Approval, genesis::GenesisDocument, owners::FoundingOwner,
     recovery::restart_record,
@@ -399,10 +401,10 @@ fn proofs_are_paged_and_served_after_pruning_and_state_sync() {
 
     let expected = verified(&chain, 1_200, 1);
     prune_blocks(&chain, MIN_RETAINED_BLOCKS, Height(u64::MAX)).unwrap();
-    assert!(matches!(
+    assert_matches!(
         prove(&chain, (Height(20), 1), query),
         Err(ReceiptUnprovable::NotHeld(Height(20)))
-    ));
+    );
     assert_eq!(verified(&chain, 1_200, 1), expected);
     let (_joined_dir, joined) = open_with(|genesis| genesis["_name"] = "a".into());
     join(&joined, &chain);

@@ -1,5 +1,7 @@
 //! Answers of lying peers, and of peers of another chain.
 
+use std::assert_matches;
+
 use axolotl_ledger::snapshot::{Part, StatePartError};
 
 use super::*;
@@ -47,33 +49,21 @@ fn state_sync_refuses_invalid_or_out_of_order_epoch_blocks_and_wrong_receipts() 
         assert!(expected, "{after}: {fault:?}");
     }
     let fault = refused(0, &blocks[1]);
-    assert!(
-        matches!(fault, EpochTransitionFault::Record { .. }),
-        "{fault:?}"
-    );
+    assert_matches!(fault, EpochTransitionFault::Record { .. });
     let fault = refused(1, &blocks[0]);
-    assert!(
-        matches!(fault, EpochTransitionFault::OutOfOrder(_)),
-        "{fault:?}"
-    );
+    assert_matches!(fault, EpochTransitionFault::OutOfOrder(_));
     let other_proof = RawBlock {
         proof: blocks[4].proof.clone(),
         ..blocks[0].clone()
     };
     let fault = refused(0, &other_proof);
-    assert!(
-        matches!(fault, EpochTransitionFault::ProofMismatch(_)),
-        "{fault:?}"
-    );
+    assert_matches!(fault, EpochTransitionFault::ProofMismatch(_));
     let garbage = RawBlock {
         encoded_block: Bytes::from_static(b"garbage"),
         ..blocks[0].clone()
     };
     let fault = refused(0, &garbage);
-    assert!(
-        matches!(fault, EpochTransitionFault::Undecodable(_)),
-        "{fault:?}"
-    );
+    assert_matches!(fault, EpochTransitionFault::Undecodable(_));
 
     let garbage = Bytes::from_static(b"garbage");
     let copied = walk(&peer, &chain, &head).start_download(&head, Some(&garbage));
@@ -110,10 +100,7 @@ fn invalid_parts_of_the_state_are_refused_and_can_be_requested_again() {
     ] {
         let fault = copy.take(&request, part).unwrap_err();
         assert!(fault.is_peer_fault());
-        assert!(
-            matches!(&fault, StateSyncFault::Part(found) if *found == expected),
-            "{fault:?}"
-        );
+        assert_matches!(&fault, StateSyncFault::Part(found) if *found == expected);
     }
     copy.requeue(request);
     copy_parts(&mut copy, &peer, usize::MAX);
@@ -199,10 +186,7 @@ fn state_sync_keeps_the_receipts_of_local_blocks_and_refuses_a_forked_peer() {
     let fault = StateSyncEpochWalk::new(fork)
         .follow(&blocks[0])
         .unwrap_err();
-    assert!(
-        matches!(fault, StateSyncFault::ConflictingBlock(Height(31))),
-        "{fault:?}"
-    );
+    assert_matches!(fault, StateSyncFault::ConflictingBlock(Height(31)));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Chains without a state: new ones whose genesis is large or elsewhere, and old ones that have lost it.
 
+use std::assert_matches;
+
 use super::*;
 
 /// Height up to which the node executed blocks before it lost its state.
@@ -32,10 +34,7 @@ fn check_refusals(chain: &Chain, peer: &Chain) {
     assert!(AccountProof::new(chain, Height(0), &STORE, &[]).is_err());
     let block = peer.block(Height(1)).unwrap().unwrap();
     let outcome = chain.execute(block.block.clone(), &NoTimeLimit);
-    assert!(
-        matches!(outcome, Err(ExecutionError::State(_))),
-        "{outcome:?}"
-    );
+    assert_matches!(outcome, Err(ExecutionError::State(_)));
     assert_eq!(ask(chain, &SnapshotRequest::Head(None)), None);
 }
 
@@ -143,8 +142,5 @@ fn the_first_block_is_refused_if_the_genesis_state_root_is_wrong() {
     };
     survey(chain.spec().genesis_block.header.state_root).unwrap();
     let fault = survey(B256::repeat_byte(7)).unwrap_err();
-    assert!(
-        matches!(fault, EpochTransitionFault::OutOfOrder(_)),
-        "{fault:?}"
-    );
+    assert_matches!(fault, EpochTransitionFault::OutOfOrder(_));
 }

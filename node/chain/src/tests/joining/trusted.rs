@@ -1,5 +1,7 @@
 //! What a node that joins knows from others than the peer whose state it takes, and what it has already.
 
+use std::assert_matches;
+
 use axolotl_ledger::block::requests_hash;
 
 use super::*;
@@ -44,10 +46,7 @@ fn a_state_of_an_old_epoch_is_refused_and_the_peer_writes_a_newer_checkpoint() {
     let new = served(&peer, &chain);
     assert_eq!(place(&peer, &new), (Height(40), Epoch(3)));
     let fault = taken(&new, 4).unwrap_err();
-    assert!(
-        matches!(fault, StateSyncFault::OldEpoch { .. }),
-        "{fault:?}"
-    );
+    assert_matches!(fault, StateSyncFault::OldEpoch { .. });
     let mut copy = taken(&new, 3).unwrap();
     copy_parts(&mut copy, &peer, usize::MAX);
     chain.state_sync().adopt(copy).unwrap();
@@ -128,10 +127,7 @@ fn an_epochs_last_block_counts_for_the_next_epoch_only_if_a_quorum_of_the_new_se
         let walk = walk(&peer, &chain, &head).with_peer(key(1).public(), Epoch(3));
         let copy = walk.start_download(&head, receipts.as_ref());
         if proven < Epoch(3) {
-            assert!(
-                matches!(copy, Err(StateSyncFault::OldEpoch { .. })),
-                "{copy:?}"
-            );
+            assert_matches!(copy, Err(StateSyncFault::OldEpoch { .. }));
             continue;
         }
         let mut copy = copy.unwrap();

@@ -1,5 +1,7 @@
 //! What peers can make the driver check. A forgery that is not rejected shows that it was not checked.
 
+use std::assert_matches;
+
 use axolotl_common::Signature;
 
 use super::*;
@@ -102,10 +104,7 @@ fn a_proposal_from_the_wrong_proposer_does_not_penalise_the_relaying_peer() {
         Input::BeginHeight(start(6, &set, Some(key(2).public()))),
     );
     let admission = driver.judge(&usurped);
-    assert!(
-        matches!(admission, MessageAdmission::Ignore(_)),
-        "{admission:?}"
-    );
+    assert_matches!(admission, MessageAdmission::Ignore(_));
 }
 
 #[test]
@@ -118,8 +117,5 @@ fn replayed_proposals_do_not_use_up_the_hashing_allowance_of_their_proposer() {
     }
     assert_eq!(driver.judge(&largest(5, 5, 3, 1)), MessageAdmission::Accept);
     let exchanged = driver.judge(&with_other_bytes(largest(5, 1, 3, 0)));
-    assert!(
-        matches!(exchanged, MessageAdmission::Reject(_)),
-        "{exchanged:?}"
-    );
+    assert_matches!(exchanged, MessageAdmission::Reject(_));
 }

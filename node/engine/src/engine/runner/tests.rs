@@ -4,6 +4,8 @@ mod bench;
 mod previews;
 mod work;
 
+use std::assert_matches;
+
 use axolotl_common::{
     Epoch, Hash, Height, Round, VolumeId, VoteKind,
     recovery::{Ballot, RegistryStart},
@@ -431,7 +433,7 @@ async fn an_epoch_record_that_contradicts_the_chain_stops_the_engine_and_disable
     // The record continues the chain from block 0, but votes have already decided block 1.
     bench.decide().await;
     let ended = bench.ended(Directive::EpochRecord { record }).await;
-    assert!(matches!(ended, EngineError::Conflict(_)), "{ended}");
+    assert_matches!(ended, EngineError::Conflict(_));
     assert!(bench.runner.status.borrow().unfit_to_vote_reason.is_some());
     assert!(bench.book().is_unfit_to_vote);
     let noted = bench
@@ -456,7 +458,7 @@ async fn a_fork_found_by_the_block_worker_is_recorded_on_disk_and_stops_the_engi
         .runner
         .on_worker_output(WorkerOutput::Conflict(two_blocks))
         .await;
-    assert!(matches!(ended, Err(EngineError::Conflict(_))));
+    assert_matches!(ended, Err(EngineError::Conflict(_)));
     assert!(
         bench
             .runner

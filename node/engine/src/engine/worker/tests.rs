@@ -1,3 +1,5 @@
+use std::assert_matches;
+
 use axolotl_chain::StorageOptions;
 use axolotl_common::{
     Epoch, FinalityProof, KeyPair, Member, NodeId, Signature, VolumeId, VoteKind,
@@ -118,7 +120,7 @@ impl World {
     fn check(&mut self, height: Height, block: Hash, bytes: &[u8]) -> Result<(), EngineError> {
         let limit = BlockCheckTimeLimit {
             control: Arc::default(),
-            deadline: Some(Instant::now() + Duration::from_secs(60)),
+            deadline: Some(Instant::now() + Duration::from_mins(1)),
         };
         self.worker.check((height, Round(0)), block, bytes, &limit)
     }
@@ -210,13 +212,13 @@ fn a_commit_at_a_height_that_sync_has_stored_succeeds_only_for_the_same_block() 
         "two blocks at one height"
     );
     let heads = std::iter::from_fn(|| world.answers.try_recv().ok());
-    assert!(matches!(
+    assert_matches!(
         heads.last(),
         Some(WorkerOutput::HeadChanged {
             is_decided_by_votes: false,
             ..
         })
-    ));
+    );
 }
 
 #[test]
@@ -266,13 +268,13 @@ fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
         .worker
         .check((Height(1), Round(0)), hash, &bytes, &unlimited);
     assert!(checked.is_ok());
-    assert!(matches!(
+    assert_matches!(
         world.answers.try_recv(),
         Ok(WorkerOutput::Checked {
             verdict: ExecutionVerdict::Valid,
             ..
         })
-    ));
+    );
     // Decided blocks are final despite their future timestamps, and the next block builds on them.
     assert_eq!(world.apply(&blocks).ok(), Some(Height(4)));
     assert!(world.build(Height(5)).is_ok());
@@ -311,7 +313,7 @@ fn if_the_head_is_dated_in_the_future_the_next_block_may_repeat_but_not_exceed_i
         let hash = block.finality_proof.block().unwrap();
         assert!(world.check(Height(2), hash, &block.encoded_block).is_ok());
         let answer = world.answers.try_recv();
-        assert!(matches!(answer, Ok(WorkerOutput::Checked { verdict, .. }) if verdict == expected));
+        assert_matches!(answer, Ok(WorkerOutput::Checked { verdict, .. }) if verdict == expected);
     }
 }
 
@@ -323,13 +325,13 @@ fn a_block_an_hour_behind_the_clock_is_valid() {
         let (height, hash) = (block.height(), block.finality_proof.block().unwrap());
         let checked = world.check(height, hash, &block.encoded_block);
         assert!(checked.is_ok());
-        assert!(matches!(
+        assert_matches!(
             world.answers.try_recv(),
             Ok(WorkerOutput::Checked {
                 verdict: ExecutionVerdict::Valid,
                 ..
             })
-        ));
+        );
         assert_eq!(world.apply(std::slice::from_ref(block)).ok(), Some(height));
         while world.answers.try_recv().is_ok() {}
     }
@@ -342,7 +344,7 @@ impl World {
         header.state_root = B256::ZERO;
         let limit = BlockCheckTimeLimit {
             control: Arc::default(),
-            deadline: Some(Instant::now() + Duration::from_secs(60)),
+            deadline: Some(Instant::now() + Duration::from_mins(1)),
         };
         let message = previews::encode_part(0, true, &Block::new(header, Vec::new(), Vec::new()));
         let part = previews::decode(&message.into()).unwrap();
@@ -402,7 +404,7 @@ fn a_block_whose_receipts_are_too_large_to_store_gets_no_prevote_unless_a_quorum
     // The largest log data that fits: the size limit for a block's receipts, minus 96 bytes for the
     // receipt and 32 bytes of overhead for its log.
     let most = 62_914_466 - 96 - 32;
-    let limited = Some(Instant::now() + Duration::from_secs(60));
+    let limited = Some(Instant::now() + Duration::from_mins(1));
     for (data, deadline, expected) in [
         (most, limited, ExecutionVerdict::Valid),
         (most + 1, limited, ExecutionVerdict::NotYet),

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::*;
 
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_mins(1);
 
 fn key(seed: u8) -> KeyPair {
     KeyPair::from_seed(&[seed; 32])

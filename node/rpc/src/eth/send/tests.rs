@@ -14,7 +14,7 @@ fn only_transactions_beyond_the_burst_allowance_time_out_waiting_for_admission()
     builder.enable_all().max_blocking_threads(1);
     builder.build().unwrap().block_on(async {
         let fixture = Fixture::new(RpcLimits::default());
-        let deadline = CallDeadline::at(std::time::Instant::now() + Duration::from_secs(3_600));
+        let deadline = CallDeadline::at(std::time::Instant::now() + Duration::from_hours(1));
         let call = RpcCall::new(&fixture.rpc(), Caller::default(), deadline);
         // Leaves two permits: the first transaction outbids an empty pool, so only the second depends on its permit.
         call.transaction_burst_permits

@@ -1,4 +1,4 @@
-use std::fs;
+use std::{assert_matches, fs};
 
 use axolotl_common::{
     Member, NodeId, PublicKey, VolumeId,
@@ -101,10 +101,10 @@ fn staged_accounts_that_differ_from_the_genesis_are_reported_and_not_published()
 fn private_keys_and_roles_without_effect_are_refused() {
     let mut with_key = document();
     with_key["alloc"][A]["privateKey"] = "11".repeat(32).into();
-    assert!(matches!(
+    assert_matches!(
         streamed(&with_key),
         Err(GenesisFileFault::UnknownField { .. })
-    ));
+    );
 
     let mut with_roles = document();
     with_roles["alloc"][PERMISSIONS_ADDRESS.to_string()] =

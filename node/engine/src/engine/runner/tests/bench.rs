@@ -285,7 +285,7 @@ impl Bench {
 
     /// The process has run for a while.
     pub(super) fn settle(&mut self) {
-        let minute = Duration::from_secs(60);
+        let minute = Duration::from_mins(1);
         self.runner.started_at = Instant::now().checked_sub(minute).unwrap();
     }
 

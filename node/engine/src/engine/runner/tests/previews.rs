@@ -194,7 +194,7 @@ proptest! {
                 } else {
                     ExecutionVerdict::Invalid
                 };
-                assert_eq!(check(&mut bench, block, Duration::from_secs(60)).await, expected);
+                assert_eq!(check(&mut bench, block, Duration::from_mins(1)).await, expected);
             }
         });
     }

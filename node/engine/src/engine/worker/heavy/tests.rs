@@ -7,7 +7,7 @@ use super::*;
 
 #[test]
 fn a_transaction_is_dropped_for_using_too_much_cpu_time_but_kept_if_only_the_machine_is_slow() {
-    let (none, ample) = (Duration::ZERO, Duration::from_secs(600));
+    let (none, ample) = (Duration::ZERO, Duration::from_mins(10));
     let (at_cap, above_cap) = (TRANSACTION_GAS_CAP, TRANSACTION_GAS_CAP + 1);
     for (what, gas, timeout, cpu_time, is_included, is_kept) in [
         ("in time", above_cap, ample, ample, true, true),

@@ -7,7 +7,7 @@ use super::*;
 const STEP: Duration = Duration::from_millis(100);
 /// A speed that limits nothing, in bytes per second.
 const UNLIMITED: u64 = 1 << 30;
-/// Time after which an impatient peer breaks off an answer.
+/// Time after which some peers break off an answer.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(12);
 
 /// An answer that is under way.
