@@ -52,7 +52,6 @@ pub enum ApprovableDecision {
         /// Generation of the key, from 1.
         #[serde(rename = "generation")]
         key_generation: u64,
-        /// The key.
         key: PublicKey,
     },
     /// The chain may continue without the blocks that only lost validators of this epoch hold.
@@ -63,7 +62,6 @@ pub enum ApprovableDecision {
     },
     /// The owners' form of [`Self::Authority`].
     Appointment {
-        /// The authority.
         authority: Authority,
         /// The owner set that appoints it: see [`OwnersCharter::last_share_change_epoch`].
         #[serde(rename = "owners_since")]
@@ -75,7 +73,6 @@ pub enum ApprovableDecision {
         /// The epoch in force, with which the approval expires.
         #[serde(rename = "epoch")]
         epoch_in_force: Epoch,
-        /// The timeline.
         #[serde(rename = "timeline")]
         disowned_timeline: Epoch,
     },
@@ -140,7 +137,6 @@ pub enum OfflineKeysFault {
         "threshold {threshold} of {key_count} keys, expected more than half of them and at most all"
     )]
     Threshold {
-        /// The threshold.
         threshold: usize,
         /// Number of keys.
         key_count: usize,
@@ -256,7 +252,6 @@ impl Appointment {
 /// The file in which an appointment is passed from one signer to the next.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppointmentFile {
-    /// The appointment.
     #[serde(flatten)]
     pub appointment: Appointment,
     /// Once an owner has signed: all records since the genesis, which show who the owners are.
@@ -289,7 +284,6 @@ pub struct Authority {
 pub struct GenesisAuthorities {
     /// The authority of generation 0; without it the validators never change.
     pub first_authority_key: Option<PublicKey>,
-    /// The offline keys.
     pub offline_keys: Option<OfflineKeys>,
 }
 
@@ -475,11 +469,7 @@ impl GenesisAuthorities {
             epoch_in_force: in_force.epoch(),
             disowned_timeline: timeline,
         };
-
-        // The same signers' consent to data loss counts as this approval too. Release 0.6 has no
-        // other form of approval, and programs written for that release still send that consent.
         self.all_approve(chain, in_force, &decision, approvals)
-            || self.accepts_loss(chain, in_force, approvals)
     }
 
     /// Returns whether the offline keys and the owners of `set`, where there are any, approve.

@@ -190,7 +190,6 @@ pub enum ForkChangeFault {
         "{newest_fork} is already active by the genesis or a record, and {fork} is not a later fork"
     )]
     InForce {
-        /// The fork.
         fork: Fork,
         /// The newest fork of the chain.
         #[serde(rename = "in_force")]

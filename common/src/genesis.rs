@@ -58,10 +58,7 @@ pub enum GenesisError {
     #[error(
         "the genesis contains the number {number}, which has no canonical form: write it as a string"
     )]
-    NonCanonicalNumber {
-        /// The number.
-        number: String,
-    },
+    NonCanonicalNumber { number: String },
     /// A field is missing or wrong.
     #[error("genesis field `{field}`: {fault}")]
     Field {
@@ -163,7 +160,7 @@ pub struct ConsensusTiming {
     /// proposer gathers them for up to a tenth of the propose timeout.
     pub min_block_interval_ms: u64,
     /// Pause after a block at light load; the leader shortens it as the load grows. It has no
-    /// effect if `minBlockIntervalMs` is above 0. Release 0.2 refuses a genesis with this field.
+    /// effect if `minBlockIntervalMs` is above 0.
     #[serde(rename = "batchTimeoutMs", skip_serializing_if = "Option::is_none")]
     pub light_load_block_pause_ms: Option<u64>,
     /// Timeout for the proposal in round 0.
@@ -188,8 +185,7 @@ pub struct ConsensusTiming {
     #[serde(rename = "sealVetoMs")]
     pub seal_veto_period_ms: u64,
     /// A shorter veto, which applies once validators have seen so many others exit that no quorum
-    /// is left. If absent, the full veto always applies. Release 0.2 refuses a genesis with this
-    /// field.
+    /// is left. If absent, the full veto always applies.
     #[serde(rename = "exitVetoMs", skip_serializing_if = "Option::is_none")]
     pub seal_veto_after_exits_ms: Option<u64>,
 }
@@ -338,8 +334,7 @@ pub struct AxolotlGenesis {
     #[serde(default = "default_leader_term_blocks")]
     pub leader_term_blocks: u64,
     /// Number of blocks of a term after which its leader may name a successor. If set, terms start
-    /// with each validator in turn. If absent, as on chains of earlier releases, no leader names a
-    /// successor.
+    /// with each validator in turn. If absent, no leader names a successor.
     #[serde(
         rename = "minTermBlocks",
         default,
@@ -350,7 +345,7 @@ pub struct AxolotlGenesis {
     #[serde(default = "default_max_block_bytes")]
     max_block_bytes: u64,
     /// Limit on the bytes of logs in a block. A log counts 20 bytes, 32 for each topic, and its
-    /// data. If absent, as on chains of earlier releases, only gas limits the logs.
+    /// data. If absent, only gas limits the logs.
     #[serde(
         rename = "maxLogBytes",
         default,
@@ -388,24 +383,22 @@ pub struct AxolotlGenesis {
         skip_serializing_if = "Option::is_none"
     )]
     account_rules_contract: Option<AccountAddress>,
-    /// Whether the authority signs the short form of records and directives. Releases before 0.6
-    /// refuse a genesis with this field.
+    /// Whether the authority signs the short form of records and directives.
     #[serde(
         rename = "shortSignatures",
         default,
         skip_serializing_if = "std::ops::Not::not"
     )]
     authority_signs_short_form: bool,
-    /// Whether nodes compress blocks and shorten their index from the start. No rule of the chain
-    /// depends on it. Releases before 0.6 refuse a genesis with this field.
+    /// Makes nodes of 0.7 store blocks compactly, as later ones do on every chain. No rule of the
+    /// chain depends on it.
     #[serde(
         rename = "compactStorage",
         default,
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub uses_compact_storage: bool,
-    /// The oldest release that may run the chain. Releases before 0.7 refuse a genesis with this
-    /// field.
+    /// The oldest release that may run the chain.
     #[serde(
         rename = "oldestRelease",
         default,
@@ -427,7 +420,7 @@ pub struct AxolotlGenesis {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     block_reward: Option<Wei>,
     /// Whether nodes index addresses and keep state for a day, unless their settings say otherwise.
-    /// No rule of the chain depends on it. Release 0.2 refuses a genesis with this field.
+    /// No rule of the chain depends on it.
     #[serde(
         rename = "development",
         default,
@@ -846,7 +839,7 @@ impl AxolotlGenesis {
         Ok(())
     }
 
-    /// Returns the path of a field that is set, and that releases before 0.7 do not know.
+    /// Returns the path of a field that is set, and that needs the rules of 0.7.
     fn field_needing_0_7(&self) -> Option<&'static str> {
         if self.account_rules_contract.is_some() {
             return Some("axolotl.accountRules");

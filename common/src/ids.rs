@@ -144,7 +144,7 @@ pub(crate) fn parse_hex<const N: usize>(
     what: &'static str,
     text: &str,
 ) -> Result<[u8; N], ParseIdError> {
-    let digits = text.strip_prefix("0x").unwrap_or(text);
+    let digits = text.trim_prefix("0x");
     let mut bytes = [0; N];
     hex::decode_to_slice(digits, &mut bytes).map_err(|_| ParseIdError::Hexadecimal {
         id_kind: what,

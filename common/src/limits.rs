@@ -125,7 +125,6 @@ pub fn default_gas_limit(timing: &ConsensusTiming) -> u64 {
 /// The warning that a round has too little time to execute the slowest block of a gas limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SlowBlocksWarning {
-    /// The gas limit.
     pub gas_limit: u64,
     /// Execution time of the slowest block, milliseconds.
     pub slowest_block_execution_ms: u64,
@@ -249,8 +248,7 @@ pub struct BlockLimits {
     pub gas_limit: u64,
     /// Largest encoded block without the epoch record that it may carry.
     pub max_block_bytes: u64,
-    /// Limit on the bytes of logs in a block. If `None`, as on chains of earlier releases, only gas
-    /// limits the logs.
+    /// Limit on the bytes of logs in a block. If `None`, only gas limits the logs.
     pub max_log_bytes_per_block: Option<u64>,
 }
 
@@ -267,7 +265,6 @@ pub struct MaxStoredBlockSize {
     pub event_log_bytes: u64,
     /// Receipts without their logs, and senders.
     pub receipt_bytes: u64,
-    /// Prefix of the record.
     pub record_prefix_bytes: u64,
 }
 

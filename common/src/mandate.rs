@@ -93,8 +93,8 @@ impl LastObeyedAuthority {
     }
 }
 
-/// Writes an optional last field of a file. `None` takes no bytes, so that earlier releases, which
-/// lack the field, can still read the file.
+/// Writes an optional last field of a file. `None` takes no bytes, so that stored files without
+/// the field keep their bytes, and their signatures stay valid.
 #[allow(clippy::ref_option, reason = "borsh passes a reference to the field")]
 pub(crate) fn write_tail<T: BorshSerialize>(
     tail: &Option<T>,

@@ -80,7 +80,6 @@ pub struct OwnerName(NodeId);
     NodeId::MAX_LEN
 )]
 pub struct OwnerNameError {
-    /// The text.
     pub text: String,
 }
 

@@ -32,6 +32,7 @@ pub use self::{
 use crate::{
     genesis::{ConsensusTiming, DEFAULT_BASE_FEE_FLOOR, DEFAULT_MAX_BLOCK_BYTES},
     limits::{DEFAULT_GAS_LIMIT, DEFAULT_MAX_CODE_BYTES, DEFAULT_MAX_TRANSACTION_BYTES},
+    short_form::SHORT_FORM_VERSION,
 };
 
 /// Newest version of parameter records that this release supports. Releases without parameter
@@ -149,19 +150,11 @@ impl ChainParams {
         }
     }
 
-    /// Returns the oldest release that these parameters allow. Short signatures need 0.6.
-    pub fn required_release(&self) -> Option<OldestRelease> {
-        let for_short_signatures = self
-            .authority_signs_short_form
-            .then_some(OldestRelease::V0_6);
-        self.oldest_allowed_release.max(for_short_signatures)
-    }
-
     /// Returns the *block period*, if the chain has one: a minimum block interval that includes the
     /// time for building the block, and with which the time budgets grow.
     ///
-    /// Validators of release 0.6 would give up on a leader that builds for so long. A chain that
-    /// they may still run therefore has no period, and only pauses for the interval.
+    /// Until the chain requires 0.7, its validators keep the short timeouts, and would give up on a
+    /// leader that builds for so long. Such a chain has no period, and only pauses for the interval.
     pub fn block_period(&self) -> Option<Duration> {
         let has_period = self.min_block_interval_ms > 0
             && self.oldest_allowed_release >= Some(OldestRelease::V0_7);
@@ -179,8 +172,10 @@ impl ChainParams {
 
     /// Returns the lowest [`PARAMS_VERSION`] whose records can set these values.
     pub fn version(&self) -> u32 {
-        if let Some(release) = self.required_release() {
+        if let Some(release) = self.oldest_allowed_release {
             release.params_version()
+        } else if self.authority_signs_short_form {
+            SHORT_FORM_VERSION
         } else if self.max_base_fee_multiple.is_some() {
             2
         } else {
@@ -226,7 +221,9 @@ impl ChainParams {
             Param::ShortSignatures,
             on_or_off(self.authority_signs_short_form),
         ));
-        let release = self.required_release().map(|release| release.to_string());
+        let release = self
+            .oldest_allowed_release
+            .map(|release| release.to_string());
         entries.push((
             Param::OldestRelease,
             release.unwrap_or_else(|| "none".to_owned()),
@@ -358,8 +355,7 @@ pub struct ParamsUpdate {
     )]
     #[borsh(skip)]
     pub enables_short_form_signing: bool,
-    /// Raises the oldest release that may run the chain, permanently. The registry signs 0.6 as
-    /// `short_signatures`, the only record that release 0.6 reads and 0.5 does not.
+    /// Raises the oldest release that may run the chain, permanently.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[borsh(skip)]
     #[serde(rename = "oldest_release")]
@@ -369,7 +365,7 @@ pub struct ParamsUpdate {
 impl ParamsUpdate {
     /// Returns whether the update ends the rollback to an earlier release.
     pub fn ends_rollback(&self) -> bool {
-        self.enables_short_form_signing || self.oldest_allowed_release.is_some()
+        self.oldest_allowed_release.is_some()
     }
 
     /// Returns whether the update decides who gets ether or who may transact. On a chain with

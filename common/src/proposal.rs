@@ -169,7 +169,7 @@ pub fn describe(old: &ValidatorSet, record: &EpochRecord) -> String {
     let mut parts = Vec::from_iter(describe_kind(&record.kind));
 
     if let Some(new) = record.ownership.as_deref() {
-        let old_shares = old.ownership().map(Ownership::shares).unwrap_or_default();
+        let old_shares = old.ownership().map_or_default(Ownership::shares);
         parts.extend(describe_shares(&old_shares, &new.shares()));
 
         if let Some(new_charter) = &new.charter {

@@ -212,8 +212,7 @@ pub struct RegisterRequest {
     /// Versions of the protocol and of the data formats that the node supports.
     #[serde(rename = "versions", default = "SupportedVersions::unannounced")]
     pub supported_versions: SupportedVersions,
-    /// Epoch of the node's next block. Absent if the node has no chain yet, or runs an earlier
-    /// release.
+    /// Epoch of the node's next block. Absent if the node has no chain yet.
     #[serde(rename = "epoch", default, skip_serializing_if = "Option::is_none")]
     pub next_block_epoch: Option<Epoch>,
 }
@@ -356,10 +355,9 @@ pub struct Heartbeat {
     /// not done so since it started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_commit_age_ms: Option<u64>,
-    /// How many transactions the node has committed, and how long pending ones waited. Absent if
-    /// the node runs an earlier release.
-    #[serde(rename = "commits", default, skip_serializing_if = "Option::is_none")]
-    pub commit_stats: Option<CommitReport>,
+    /// How many transactions the node has committed, and how long pending ones waited.
+    #[serde(rename = "commits", default)]
+    pub commit_stats: CommitReport,
     /// Whether the node votes in `epoch`: it has a seat, and has checked with its peers that its
     /// consensus log lacks none of its own votes.
     #[serde(rename = "voting", default)]
@@ -396,7 +394,7 @@ pub struct Heartbeat {
     #[serde(rename = "archive", default)]
     pub is_archive_node: bool,
     /// How the node retains blocks. Absent if the node cannot promise to keep every block, because
-    /// it has `HISTORY_BLOCKS` set or runs an earlier release.
+    /// it has `HISTORY_BLOCKS` set.
     #[serde(rename = "history", default, skip_serializing_if = "Option::is_none")]
     pub block_retention: Option<BlockRetentionReport>,
     /// The chain parameters at the node's head. Absent if they are those of the genesis.
@@ -409,16 +407,11 @@ pub struct Heartbeat {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base_fee: Option<u64>,
     /// The node has copied the transaction pools of the validators that left up to this epoch.
-    /// Absent if the node's release does not copy pools.
-    #[serde(
-        rename = "pool_epoch",
-        default,
-        skip_serializing_if = "Option::is_none"
-    )]
-    pub txpools_copied_up_to_epoch: Option<Epoch>,
-    /// The range of historical state that the node has. Absent if the node runs an earlier release.
-    #[serde(rename = "state", default, skip_serializing_if = "Option::is_none")]
-    pub state_history: Option<StateHistoryReport>,
+    #[serde(rename = "pool_epoch", default)]
+    pub txpools_copied_up_to_epoch: Epoch,
+    /// The range of historical state that the node has.
+    #[serde(rename = "state", default)]
+    pub state_history: StateHistoryReport,
     /// Commit certificate of the head block, if votes decided that block.
     #[serde(
         rename = "certificate",
@@ -446,10 +439,9 @@ pub struct Heartbeat {
     /// The last commit certificate of each epoch that the registry asked for in `wanted_ends`.
     #[serde(rename = "epoch_ends", default, skip_serializing_if = "Vec::is_empty")]
     pub epoch_end_certificates: Vec<CommitCertificate>,
-    /// The lowest block that the node is configured to hold. Absent if the node runs an earlier
-    /// release.
-    #[serde(rename = "floor", default, skip_serializing_if = "Option::is_none")]
-    pub configured_oldest_block: Option<Height>,
+    /// The lowest block that the node is configured to hold.
+    #[serde(rename = "floor", default)]
+    pub configured_oldest_block: Height,
     /// The blocks from `oldest` on that are damaged or lack their receipts. The ranges may also
     /// cover intact blocks between those.
     #[serde(
@@ -706,8 +698,7 @@ pub struct StatusResponse {
     /// Height of the genesis block; absent if 0.
     #[serde(rename = "origin", default, skip_serializing_if = "Origin::is_zero")]
     pub genesis_height: Origin,
-    /// The lowest block that the chain is meant to keep. Absent until a node has sent a heartbeat,
-    /// and in releases up to 0.6.
+    /// The lowest block that the chain is meant to keep. Absent until a node has sent a heartbeat.
     #[serde(
         rename = "history_floor",
         default,
@@ -734,7 +725,7 @@ pub struct StatusResponse {
         skip_serializing_if = "std::ops::Not::not"
     )]
     pub is_marked_for_development: bool,
-    /// The key with which this registry signs records and directives. Absent in earlier releases.
+    /// The key with which this registry signs records and directives.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub authority: Option<crate::Authority>,
     /// Which nodes are still missing, while the genesis is not formed yet.
@@ -743,13 +734,8 @@ pub struct StatusResponse {
     /// Obstacles to the registry's work, and anything else that an operator should know.
     pub warnings: Vec<Notice>,
     /// Everything that is wrong, including the warnings, with its severity for alerts and checks.
-    /// Absent in releases up to 0.5.
-    #[serde(
-        rename = "conditions",
-        default,
-        skip_serializing_if = "Option::is_none"
-    )]
-    pub health_conditions: Option<Vec<HealthCondition>>,
+    #[serde(rename = "conditions")]
+    pub health_conditions: Vec<HealthCondition>,
     /// What the registry is doing or waiting for, each with its reason. Empty while it is idle.
     #[serde(rename = "plan")]
     pub planned_work: Vec<Notice>,

@@ -5,8 +5,8 @@
 //! The *short form* replaces the message by its kind, chain, number and digest. The number stays
 //! readable, so that a signer can still refuse to sign two records with the same number.
 //!
-//! A signature over either form authenticates the message. But earlier releases cannot verify the
-//! short form, so validators vote for a record in that form only on a chain that has adopted it.
+//! A signature over either form authenticates the message. But outside verifiers may know only the
+//! long form, so validators vote for a record in the short form only on a chain that has adopted it.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 

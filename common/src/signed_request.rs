@@ -30,7 +30,6 @@ pub struct RequestSignature {
     pub timestamp_ms: u64,
     /// Counter, larger than that of every earlier request of this node.
     pub anti_replay_counter: u64,
-    /// The signature.
     pub signature: Signature,
 }
 

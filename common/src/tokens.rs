@@ -27,7 +27,7 @@ use crate::{
 pub const HEADER_TOKEN: &str = "x-axolotl-token";
 
 /// The valid lengths of a shared secret, in bytes.
-pub const SHARED_SECRET_LENGTHS: RangeInclusive<usize> = 16..=512;
+const SHARED_SECRET_LENGTHS: RangeInclusive<usize> = 16..=512;
 
 const INSTANCE_PREFIX: &str = "instance-";
 const ISSUED_PREFIX: &str = "token-";

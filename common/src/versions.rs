@@ -11,7 +11,6 @@ use utoipa::ToSchema;
 
 use crate::{
     forks::Fork,
-    owners::Ownership,
     params::{OldestRelease, PARAMS_VERSION},
 };
 
@@ -34,7 +33,8 @@ pub struct SupportedVersions {
     /// Newest fork of Ethereum that the program can activate by a record.
     #[serde(rename = "fork", default)]
     pub newest_fork: Fork,
-    /// Whether the program can follow a chain whose seats have owners.
+    /// Whether the program can follow a chain whose seats have owners. Only a registry of 0.7 reads
+    /// this and `charter`: without them it withholds bars and records, and rolls an upgrade back.
     #[serde(rename = "owners", default, skip_serializing_if = "std::ops::Not::not")]
     pub supports_owners: bool,
     /// Whether the program supports chains whose owners have a charter, and refuses barred peers.
@@ -63,8 +63,8 @@ impl SupportedVersions {
         }
     }
 
-    /// Returns the versions that are assumed for a program that announces none: those of release
-    /// 0.1. They are no `Default`, or tests would take the paths for that release unawares.
+    /// Returns the versions of an unknown program, for a placeholder or a stored record that names
+    /// none. They are [too old](Self::is_too_old), and so are no `Default`.
     pub const fn unannounced() -> Self {
         Self {
             oldest_protocol: 1,
@@ -77,17 +77,10 @@ impl SupportedVersions {
         }
     }
 
-    /// Returns whether the program supports a chain with these owners, and with their charter and
-    /// motions if they have them.
-    pub fn supports_ownership(&self, ownership: &Ownership) -> bool {
-        self.supports_owners
-            && (self.supports_owners_charter || ownership.charter.is_none())
-            && (self.is_at_least(OldestRelease::V0_7) || ownership.governance.is_none())
-    }
-
-    /// Returns whether the program may run a chain with this oldest release.
-    pub const fn is_at_least(&self, release: OldestRelease) -> bool {
-        self.newest_params_version >= release.params_version()
+    /// Returns whether the program is older than [`OldestRelease::OLDEST_SUPPORTED`]. The range of
+    /// the protocol cannot tell, because older releases announce the same one.
+    pub const fn is_too_old(&self) -> bool {
+        self.newest_params_version < OldestRelease::OLDEST_SUPPORTED.params_version()
     }
 
     /// Returns whether two programs have a version of the protocol in common.

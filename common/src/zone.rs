@@ -18,7 +18,6 @@ pub struct Zone(String);
     Zone::MAX_LEN
 )]
 pub struct ZoneError {
-    /// The text.
     pub text: String,
 }
 

@@ -12,7 +12,6 @@ pub const DEVELOPMENT_MODE_FIELD: &str = "developmentMode";
 pub struct KeylessDeployment {
     /// The sender of that transaction, which must be able to pay for it.
     pub sender: &'static str,
-    /// The address of the contract.
     pub contract_address: &'static str,
 }
 
@@ -70,7 +69,7 @@ pub(super) fn fund_tool_accounts(alloc: &mut Map<String, Value>) {
 
     for address in senders.chain([ZERO_ADDRESS]) {
         let is_same_address = |key: &String| {
-            let digits = key.strip_prefix("0x").unwrap_or(key);
+            let digits = key.trim_prefix("0x");
             digits.eq_ignore_ascii_case(&address[2..])
         };
         if !alloc.keys().any(is_same_address) {

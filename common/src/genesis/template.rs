@@ -38,6 +38,8 @@ const FIELDS_ADDED_BY_REGISTRY: [(&str, &str); 2] = [
     ("authorityKey", "axolotl.authorityKey"),
 ];
 const SHORT_SIGNATURES_FIELD: &str = "shortSignatures";
+const COMPACT_STORAGE_FIELD: &str = "compactStorage";
+const OLDEST_RELEASE_FIELD: &str = "oldestRelease";
 /// Objects that are copied from a template without defaults. In them, a field that only the chain's
 /// genesis has is a difference.
 const OBJECTS_WITHOUT_DEFAULTS: [&str; 2] = ["alloc", "config"];
@@ -58,7 +60,6 @@ pub struct GenesisTemplate {
 /// A field in which a template and the genesis of a chain differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GenesisDifference {
-    /// Path of the field.
     pub field_path: String,
     /// Value in the template, if there is one.
     pub template_value: Option<Value>,
@@ -160,36 +161,21 @@ impl GenesisTemplate {
         self
     }
 
-    /// Switches compact storage on, unless the template sets that field itself.
-    #[must_use]
-    pub fn preferring_compact_storage(mut self) -> Self {
-        self.axolotl_fields
-            .entry("compactStorage")
-            .or_insert(true.into());
-        self
-    }
+    /// Returns the paths of the fields that ask for a chain of an older release. A new chain must
+    /// refuse them, since [`Self::build_genesis`] overrides them. They do no harm in the template of
+    /// an existing chain.
+    pub fn fields_for_old_releases(&self) -> impl Iterator<Item = &'static str> + use<> {
+        let field = |name: &str| self.axolotl_fields.get(name);
+        let declines_compact_storage = field(COMPACT_STORAGE_FIELD) == Some(&false.into());
+        let names_old_release = field(OLDEST_RELEASE_FIELD).is_some_and(|named| {
+            OldestRelease::deserialize(named).ok() < Some(OldestRelease::NEWEST)
+        });
 
-    /// Sets `oldestRelease` to this program's release, unless the template allows an older one.
-    #[must_use]
-    pub fn preferring_newest_release(mut self) -> Self {
-        if let Some(oldest_release) = self.oldest_release_of_new_chain() {
-            self.axolotl_fields
-                .entry("oldestRelease")
-                .or_insert(json!(oldest_release));
-        }
-        self
-    }
-
-    /// Returns the oldest release of a chain that nodes of this release form from the template.
-    pub fn oldest_release_of_new_chain(&self) -> Option<OldestRelease> {
-        match self.axolotl_fields.get("oldestRelease") {
-            Some(named) => OldestRelease::deserialize(named).ok(),
-            None => (!self.allows_release_0_5()).then_some(OldestRelease::NEWEST),
-        }
-    }
-
-    fn allows_release_0_5(&self) -> bool {
-        self.axolotl_fields.get("compactStorage") == Some(&false.into())
+        let paths = [
+            declines_compact_storage.then_some("axolotl.compactStorage"),
+            names_old_release.then_some("axolotl.oldestRelease"),
+        ];
+        paths.into_iter().flatten()
     }
 
     /// Returns the `alloc` object, unless the accounts are in a file.
@@ -279,17 +265,8 @@ impl GenesisTemplate {
             field_error("axolotl", GenesisFieldFault::Unreadable { detail })
         })?;
 
-        if axolotl.field_needing_0_7().is_some() {
-            axolotl
-                .oldest_allowed_release
-                .get_or_insert(OldestRelease::V0_7);
-        }
-
-        // Release 0.6 refuses a genesis with `oldestRelease`, even if that names 0.6.
-        if axolotl.oldest_allowed_release == Some(OldestRelease::V0_6) {
-            axolotl.oldest_allowed_release = None;
-            axolotl.uses_compact_storage = true;
-        }
+        axolotl.uses_compact_storage = true;
+        axolotl.oldest_allowed_release = Some(OldestRelease::NEWEST);
 
         let mut document = self.ethereum_fields_of_genesis(axolotl.is_marked_for_development);
         let gas_limit = default_gas_limit(&axolotl.timing);
@@ -373,9 +350,12 @@ impl GenesisTemplate {
         normalise::<AccountAddress>(axolotl.get_mut("feeRecipient"));
         normalise::<Wei>(axolotl.get_mut("blockReward"));
 
-        // In earlier releases, `genesis template --dev` does not write `developmentMode`. Ignore
-        // the field if the chain lacks it, so that a regenerated template still matches such a
-        // chain.
+        // The release that founded the chain decided these two fields, whatever the template says.
+        axolotl.remove(COMPACT_STORAGE_FIELD);
+        axolotl.remove(OLDEST_RELEASE_FIELD);
+
+        // `genesis template --dev` writes `developmentMode`, which a stored chain may lack. Ignore
+        // the field then, or `up --genesis` would refuse that chain with a regenerated template.
         let is_marked = chain.axolotl().is_marked_for_development;
         if !is_marked {
             axolotl.remove(DEVELOPMENT_MODE_FIELD);
@@ -578,7 +558,6 @@ mod tests {
         for (timing, expected) in [
             (json!({}), Some(json!(3_000))),
             (json!({ "exitVetoMs": 9_000 }), Some(json!(9_000))),
-            // Left out, so that earlier releases accept the genesis.
             (json!({ "exitVetoMs": null }), None),
         ] {
             let axolotl = json!({ "timing": timing });
@@ -589,6 +568,53 @@ mod tests {
             assert_eq!(found, expected.as_ref(), "{timing}");
             assert!(own.differences(&chain).is_empty(), "{timing}");
         }
+    }
+
+    #[test]
+    fn a_new_genesis_requires_0_7_and_fields_for_older_releases_are_named() {
+        for (axolotl, expected) in [
+            (json!({}), None),
+            (
+                json!({ "compactStorage": true, "oldestRelease": "0.7" }),
+                None,
+            ),
+            (
+                json!({ "compactStorage": false }),
+                Some("axolotl.compactStorage"),
+            ),
+            (
+                json!({ "oldestRelease": "0.6" }),
+                Some("axolotl.oldestRelease"),
+            ),
+            (
+                json!({ "oldestRelease": null }),
+                Some("axolotl.oldestRelease"),
+            ),
+        ] {
+            let own = json!({ "config": chain_config(4242), "alloc": {}, "axolotl": axolotl });
+            let own = template(&own).unwrap();
+            let named: Vec<_> = own.fields_for_old_releases().collect();
+            assert_eq!(named, Vec::from_iter(expected), "{axolotl}");
+
+            let chain = form(&own).unwrap();
+            assert_eq!(chain.value()["axolotl"]["compactStorage"], true);
+            assert_eq!(chain.value()["axolotl"]["oldestRelease"], "0.7");
+        }
+    }
+
+    #[test]
+    fn a_template_for_0_6_matches_the_chain_that_it_founded() {
+        let axolotl = json!({ "oldestRelease": "0.6" });
+        let own = json!({ "config": chain_config(4242), "alloc": {}, "axolotl": axolotl });
+        let own = template(&own).unwrap();
+
+        // Release 0.7 left the field out of the genesis.
+        let mut stored = form(&own).unwrap().value().clone();
+        let fields = stored["axolotl"].as_object_mut().unwrap();
+        fields.remove("oldestRelease").unwrap();
+        let chain = GenesisDocument::from_value(stored).unwrap();
+
+        assert_eq!(own.differences(&chain), []);
     }
 
     #[test]

@@ -19,8 +19,7 @@ use crate::{
     Epoch, NodeId,
     owners::{OwnerName, supermajority_of},
     registry_api::{
-        ChainHalt, ChainView, HealthCondition, NodeSelfStatus, Notice, RegistryView, Role,
-        ValidatorView,
+        ChainHalt, ChainView, HealthCondition, Notice, RegistryView, Role, ValidatorView,
     },
 };
 
@@ -47,30 +46,6 @@ pub struct NodeObservations {
     pub registry_call_error: Option<String>,
     /// The chain as the node sees it.
     pub chain_view: ChainView,
-}
-
-/// Returns the conditions that a node reports. For a node of an earlier release, returns those that
-/// follow from its status.
-pub fn conditions_of(status: &NodeSelfStatus) -> Vec<HealthCondition> {
-    if let Some(reported) = &status.conditions {
-        return reported.clone();
-    }
-
-    let seat = status.node_id.clone().filter(|_| status.is_validator);
-    let observations = NodeObservations {
-        seat: seat.map(|node_id| ValidatorView {
-            node_id,
-            public_key: status.public_key,
-            owner: None,
-            is_reachable: true,
-            has_voted_recently: Some(status.is_voting),
-        }),
-        unready_reason: (!status.is_ready_for_transactions).then_some(Unready::NotReady),
-        unfit_to_vote_reason: status.unfit_to_vote_reason.clone(),
-        chain_halt: status.chain_halt.as_deref().cloned(),
-        ..NodeObservations::default()
-    };
-    observations.conditions()
 }
 
 impl NodeObservations {

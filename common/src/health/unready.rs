@@ -87,8 +87,6 @@ pub enum Unready {
     },
     /// The node is shutting down.
     Stopping,
-    /// The node runs a release whose status gives no reason.
-    NotReady,
 }
 
 impl Unready {
@@ -163,7 +161,6 @@ impl Unready {
                 height,
             },
             Self::Stopping,
-            Self::NotReady,
         ]
     }
 }
@@ -237,7 +234,6 @@ impl fmt::Display for Unready {
                  node, move its data directory away and keep it, and start again"
             ),
             Self::Stopping => f.write_str("shutting down"),
-            Self::NotReady => f.write_str("this node is not ready; its /readyz names the cause"),
         }
     }
 }

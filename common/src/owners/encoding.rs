@@ -1,9 +1,8 @@
 //! The borsh encoding of the owners inside epoch records and validator sets.
 //!
 //! Both types have an enum near their start. On a chain with owners, a reserved tag and the
-//! ownership precede that enum. Releases without owners read the tag as an unknown variant, and
-//! refuse the value. On a chain without owners nothing is added, so its bytes and hashes are the
-//! same in every release.
+//! ownership precede that enum. On a chain without owners nothing is added. Hashes and signatures
+//! cover the re-encoded bytes, so a tag that is always written would invalidate stored records.
 
 use std::io::{self, Read, Write};
 

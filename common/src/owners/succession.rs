@@ -41,26 +41,19 @@ pub enum OwnerFault {
     Name,
     /// A name or a key is used twice.
     #[error("owner {owner} shares its name or key with another owner, or its key with a validator")]
-    Shared {
-        /// The owner.
-        owner: OwnerName,
-    },
+    Shared { owner: OwnerName },
     /// A member has no owner.
     #[error("every validator needs exactly one owner")]
     Unowned,
     /// A founder lists a key that is not a validator's, or is listed twice.
     #[error("owner {owner} lists a key that is not a validator's, or is listed twice")]
-    NoValidator {
-        /// The owner.
-        owner: OwnerName,
-    },
+    NoValidator { owner: OwnerName },
     /// A record of this kind may not change the shares.
     #[error("only a planned record or a restart may change the owners or their seats")]
     Shares,
     /// A node would gain a seat without a valid endorsement.
     #[error("{node} has no valid endorsement from {owner}, who owns the seat")]
     NotEndorsed {
-        /// The node.
         node: NodeId,
         /// Owner of the seat.
         owner: OwnerName,
@@ -77,21 +70,14 @@ pub enum OwnerFault {
         /// Seats that are not vacant.
         #[serde(rename = "occupied")]
         occupied_seats: usize,
-        /// The quorum.
         quorum: usize,
     },
     /// An owner key has revoked more than [`MAX_REVOKED`] nodes.
     #[error("{owner} may revoke at most {MAX_REVOKED} nodes with one key; replace its owner key")]
-    TooManyRevoked {
-        /// The owner.
-        owner: OwnerName,
-    },
+    TooManyRevoked { owner: OwnerName },
     /// A revocation is dropped, repeated, or not the owner's.
     #[error("a revocation of {owner} is missing, repeated or not signed by it")]
-    Revocations {
-        /// The owner.
-        owner: OwnerName,
-    },
+    Revocations { owner: OwnerName },
     /// The charter does not follow from that of the preceding epoch.
     #[error(
         "the charter is missing, seats a barred node, or changes what this kind of record may not"

@@ -37,7 +37,6 @@ pub enum ParamsFault {
     Range {
         /// The parameter.
         param: Param,
-        /// The value.
         value: u64,
         /// Lowest value allowed.
         min: u64,
@@ -105,7 +104,7 @@ pub enum ParamsFault {
     /// The oldest release would not rise.
     #[error("oldest-release is {0} already, and can only rise")]
     OldestReleaseNotHigher(OldestRelease),
-    /// Account rules are set on a chain that release 0.6 may still run.
+    /// Account rules are set on a chain whose `oldest-release` is below 0.7.
     #[error(
         "account-rules needs a chain that only 0.7 and later may run; upgrade every node and follower, and set \
          oldest-release=0.7 first"
@@ -170,7 +169,6 @@ pub enum ParamsWarning {
         PeriodAdvice(*.gas_limit_max_with_period)
     )]
     SlowBlocks {
-        /// The gas limit.
         gas_limit: u64,
         /// Execution time of the slowest block.
         #[serde(rename = "slowest_ms")]
@@ -202,10 +200,7 @@ pub enum ParamsWarning {
     /// The gas limit is too low for ordinary contracts.
     #[error("gas-limit={gas_limit}: after the {MIN_TRANSACTION_GAS} gas that every transaction costs, {} are left; a token transfer or a \
          change of roles needs about 30000, and deploying 2 KiB of code about 500000", .gas_limit.saturating_sub(MIN_TRANSACTION_GAS))]
-    LittleGas {
-        /// The gas limit.
-        gas_limit: u64,
-    },
+    LittleGas { gas_limit: u64 },
     /// The largest allowed transaction does not fit into a block.
     #[error(
         "max-transaction-bytes={max_transaction_bytes} is above max-block-bytes={max_block_bytes}, so no block holds the largest transactions"
@@ -265,8 +260,7 @@ impl GenesisOnlyParams {
     ) -> Result<(), ParamsFault> {
         self.check_ranges(update)?;
 
-        // No release before 0.7 can read a record that sets `oldest_release`. So an unset value
-        // counts as 0.6, and a new value must be higher.
+        // An unset value counts as 0.6, so that no record sets that value, which enables nothing.
         let oldest_release = before.oldest_allowed_release.unwrap_or(OldestRelease::V0_6);
         if update
             .oldest_allowed_release

@@ -1,7 +1,7 @@
 //! The borsh encoding of a [`ParamsChange`], which is part of a record's signed bytes.
 //!
-//! A change is encoded in the oldest version that can express it, so that earlier releases can
-//! decode it whenever they support its parameters.
+//! A change is encoded in the oldest version that can express it. Hashes and signatures cover the
+//! re-encoded bytes, so another choice of version would invalidate stored records.
 
 use std::io;
 

@@ -30,12 +30,11 @@ use crate::short_form::SHORT_FORM_VERSION;
 #[borsh(use_discriminant = true)]
 #[repr(u8)]
 pub enum OldestRelease {
-    /// Enables compact storage. Release 0.6 does not know this parameter, so no genesis or record
-    /// names this value: `compactStorage` and short signatures stand for it.
+    /// Enables nothing. It is read, since a genesis made by hand may name it, but cannot be set.
     #[serde(rename = "0.6")]
     #[strum(serialize = "0.6")]
     V0_6 = 6,
-    /// Also enables [motions](crate::owners::Motion), account rules and the
+    /// Enables [motions](crate::owners::Motion), account rules and the
     /// [block period](super::ChainParams::block_period).
     #[serde(rename = "0.7")]
     #[strum(serialize = "0.7")]
@@ -43,8 +42,10 @@ pub enum OldestRelease {
 }
 
 impl OldestRelease {
-    /// This release, which new chains require.
+    /// The last release that brought a new rule, which new chains require.
     pub const NEWEST: Self = Self::V0_7;
+    /// The oldest release whose nodes may run beside this program, on any chain.
+    pub const OLDEST_SUPPORTED: Self = Self::V0_7;
 
     /// Returns the [`PARAMS_VERSION`](super::PARAMS_VERSION) that the release announces.
     pub const fn params_version(self) -> u32 {

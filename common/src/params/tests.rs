@@ -344,7 +344,7 @@ fn the_minimum_software_release_needs_record_version_5_can_only_rise_and_cannot_
 
     let raised = carry(&ParamsSchedule::default(), &raise, 5).unwrap();
     let params = raised.at(Height(6));
-    assert_eq!(params.required_release(), Some(OldestRelease::V0_7));
+    assert_eq!(params.oldest_allowed_release, Some(OldestRelease::V0_7));
     assert!(!params.authority_signs_short_form);
 
     for release in ["0.6", "0.7"] {
@@ -363,11 +363,23 @@ fn the_minimum_software_release_needs_record_version_5_can_only_rise_and_cannot_
 }
 
 #[test]
-fn short_signatures_require_release_0_6_and_do_not_enable_governance_motions() {
+fn short_signatures_need_their_record_version_but_raise_no_oldest_release() {
     let change = set(json!({ "short_signatures": true }), None);
     let params = carry(&ParamsSchedule::default(), &change, 5)
         .unwrap()
         .newest();
-    assert_eq!(params.required_release(), Some(OldestRelease::V0_6));
-    assert!(!OldestRelease::has_motions(params.required_release()));
+    assert_eq!(params.version(), 4);
+    assert_eq!(
+        params.changes_from(&ChainParams::default()),
+        "short-signatures=on"
+    );
+}
+
+#[test]
+fn the_oldest_release_cannot_be_set_to_0_6() {
+    let change = set(json!({ "oldest_release": "0.6" }), None);
+    assert_eq!(
+        carry(&ParamsSchedule::default(), &change, 5),
+        Err(ParamsFault::OldestReleaseNotHigher(OldestRelease::V0_6))
+    );
 }

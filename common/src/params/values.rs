@@ -90,7 +90,7 @@ impl FromStr for MaxBaseFeeMultiple {
         match text.trim().to_lowercase().as_str() {
             "none" => Ok(Self(None)),
             text => {
-                let multiple = text.strip_suffix('x').unwrap_or(text).parse();
+                let multiple = text.trim_suffix('x').parse();
                 Ok(Self(Some(multiple.map_err(|_| ParseFeeMultipleError)?)))
             }
         }

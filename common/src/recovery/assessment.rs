@@ -110,7 +110,6 @@ pub enum RecoveryObstacle {
         "{survivor_count} of {validator_count} validators of epoch {epoch} have sent a statement, {required_survivors} required"
     )]
     TooFewSurvivors {
-        /// The epoch.
         epoch: Epoch,
         /// Members whose statements count.
         survivor_count: usize,
@@ -122,12 +121,7 @@ pub enum RecoveryObstacle {
     /// Two different blocks have a proof-of-lock in the same round, so more validators have
     /// equivocated than the chain tolerates.
     #[error("two blocks have a proof in round {round}: {} and {}", blocks.0, blocks.1)]
-    ConflictingLocks {
-        /// The round.
-        round: Round,
-        /// The blocks.
-        blocks: (Hash, Hash),
-    },
+    ConflictingLocks { round: Round, blocks: (Hash, Hash) },
 }
 
 impl RecoveryObstacle {

@@ -137,7 +137,6 @@ pub trait DraftSignatureChecks {
 /// The outcome of executing the block that a record adopts.
 #[derive(Clone, Debug)]
 pub struct ExecutedAdoptedBlock<T> {
-    /// Result of the execution.
     pub execution_result: T,
     /// The validators of the planned record that the block carries, if there is one.
     pub validators_of_record_in_block: Option<ValidatorSet>,

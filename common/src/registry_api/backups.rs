@@ -278,8 +278,8 @@ pub struct ArchiverReportResponse {
 pub struct DisownTimelineRequest {
     /// The timeline to give up. It must be later than this chain's own timeline.
     pub timeline: Epoch,
-    /// Approvals of data loss in the epoch in force. Needed if the chain has offline keys or
-    /// owners.
+    /// Approvals to disown this timeline in the epoch in force, from `accept-loss --disown`. Needed
+    /// if the chain has offline keys or owners.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approvals: Vec<Approval>,
 }
@@ -291,7 +291,7 @@ pub struct ArchiveStatus {
     #[serde(rename = "height")]
     pub newest_restorable_height: Option<Height>,
     /// A restore brings back every block from this height on. A new archive fills in older blocks
-    /// after its first base snapshot. Absent if the archiver's release is older than 0.6.
+    /// after its first base snapshot. Absent until the archiver reports it.
     #[serde(
         rename = "oldest_block",
         default,

@@ -168,7 +168,6 @@ impl RegistryView {
         let shared_conditions = status
             .health_conditions
             .iter()
-            .flatten()
             .filter(|condition| SHARED_CONDITIONS.contains(&condition.code.as_str()));
 
         Self {

@@ -81,7 +81,6 @@ pub struct PendingRecordReport {
 /// Everything that an approver needs to judge a record and compute its hash, even offline.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OfflineRecordReviewData {
-    /// Chain id.
     pub chain_id: u64,
     /// Hash of the genesis document.
     pub genesis_hash: Hash,
@@ -160,5 +159,5 @@ fn labels_missing_from(members: &[Member], others: &[Member]) -> Vec<NodeId> {
 }
 
 fn shares_of(ownership: Option<&Ownership>) -> Vec<OwnerSeatShare> {
-    ownership.map(Ownership::shares).unwrap_or_default()
+    ownership.map_or_default(Ownership::shares)
 }

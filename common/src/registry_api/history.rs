@@ -86,7 +86,7 @@ pub struct RelayedBlockRequest {
 }
 
 /// The range of historical state that a node has, in its heartbeat.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[schema(as = StateReport)]
 pub struct StateHistoryReport {
     /// The lowest height whose state the node can read.

@@ -13,7 +13,7 @@ use crate::{Hash, NodeId};
 pub struct NodeList {
     /// Hash of the genesis document, once it is formed.
     pub genesis_hash: Option<Hash>,
-    /// The lowest block that the chain is meant to keep; absent in releases up to 0.6.
+    /// The lowest block that the chain is meant to keep; absent until a node has sent a heartbeat.
     #[serde(
         rename = "history_floor",
         default,

@@ -133,7 +133,6 @@ pub struct PastEpochChange {
     pub last_height_before_epoch: Height,
     /// Timestamp of the block with which the record is stored, in seconds since 1970.
     pub timestamp: u64,
-    /// Hash of the record.
     #[serde(rename = "record")]
     pub record_hash: Hash,
     /// Hash of the motion that the record carried, by which the owners approved it.

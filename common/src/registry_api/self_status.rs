@@ -134,8 +134,8 @@ pub struct NodeSelfStatus {
     /// Network latencies to the other validators of the epoch.
     #[serde(rename = "latencies", default, skip_serializing_if = "Vec::is_empty")]
     pub validator_latencies: Vec<LatencyReport>,
-    /// Everything that is wrong, as far as this node can tell. Absent in releases up to 0.6, and in
-    /// the answer to `axolotl_status` without the parameter `true`.
+    /// Everything that is wrong, as far as this node can tell. Absent in the answer to
+    /// `axolotl_status` without the parameter `true`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conditions: Option<Vec<HealthCondition>>,
     /// The chain as this node sees it. Absent whenever `conditions` is.

@@ -61,10 +61,7 @@ pub enum NodeFault {
         seconds: u64,
     },
     /// This node must never vote from its data directory.
-    Unfit {
-        /// The reason.
-        why: Notice,
-    },
+    Unfit { why: Notice },
     /// Calls to the registry fail.
     RegistryUnreachable {
         /// The error of the last call.
@@ -76,10 +73,7 @@ pub enum NodeFault {
         cause: String,
     },
     /// No node could take a seat of this node's owner.
-    NoSpare {
-        /// The owner.
-        owner: OwnerName,
-    },
+    NoSpare { owner: OwnerName },
     /// The chain has owners, and none of them has endorsed this node.
     NotEndorsed,
     /// A node of this node's owner has no space left, and cannot run.
@@ -99,7 +93,6 @@ pub enum NodeFault {
     },
     /// A proposal lacks approvals, among them that of this node's owner.
     ApprovalNeeded {
-        /// The owner.
         owner: OwnerName,
         /// The epoch that the proposal begins.
         epoch: Epoch,

@@ -23,9 +23,7 @@ pub enum RecordRejection {
     /// sync, or fetch the block.
     #[error("its base is block {record_base_height}, the head is block {local_head_height}")]
     ChainBehind {
-        /// Height of the base.
         record_base_height: Height,
-        /// Height of the head.
         local_head_height: Height,
     },
     /// The given block is not the adopted one, or cannot be executed. Either the peer that provided
@@ -99,7 +97,6 @@ pub enum InvalidRecord {
     WrongPredecessor {
         /// The epoch that the record should succeed.
         expected_predecessor: Epoch,
-        /// Height of the base.
         record_base_height: Height,
     },
     /// The record does not follow from its statements, or too few nodes staged it.
@@ -186,9 +183,7 @@ pub enum RecordBaseConflict {
          blocks above it, up to {local_head_height}: keep this data directory"
     )]
     BlocksAboveBase {
-        /// Height of the base.
         record_base_height: Height,
-        /// Height of the head.
         local_head_height: Height,
     },
 }

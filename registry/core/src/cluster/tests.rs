@@ -40,6 +40,8 @@ use crate::{
 };
 
 pub(crate) const AT: Now = Duration::from_secs(100);
+/// A `pool_epoch` with which no node that leaves is kept running for its pool.
+pub(crate) const EVERY_POOL_COPIED: Epoch = Epoch(u64::MAX);
 
 pub(crate) fn output() -> EffectCollector {
     EffectCollector::new(
@@ -161,12 +163,12 @@ fn beat_reaching(state: &mut Cluster, now: Now, i: u8, height: u64, others: &[u8
         block_damage: None,
         recently_ended_halt: None,
         epoch_end_certificates: Vec::new(),
-        configured_oldest_block: None,
+        configured_oldest_block: state.kernel.membership.origin().first_block(),
         damaged_block_ranges: axolotl_common::BlockRanges::default(),
         tls_expires_unix_s: None,
         pending_governance_proposal: None,
-        txpools_copied_up_to_epoch: None,
-        state_history: None,
+        txpools_copied_up_to_epoch: EVERY_POOL_COPIED,
+        state_history: Default::default(),
         is_data_directory_lost: false,
         is_archive_node: false,
         params: None,
@@ -177,7 +179,7 @@ fn beat_reaching(state: &mut Cluster, now: Now, i: u8, height: u64, others: &[u8
         catch_up_progress: None,
         resource_usage: None,
         last_commit_age_ms: None,
-        commit_stats: None,
+        commit_stats: Default::default(),
         is_voting: true,
         unfit_to_vote_reason: None,
         sealed_epoch: None,

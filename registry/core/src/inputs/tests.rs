@@ -9,6 +9,7 @@ mod frontier;
 pub(crate) mod hand_started;
 mod labels;
 mod late_calls;
+mod old_releases;
 pub(crate) mod owners;
 mod restarts;
 mod signing;
@@ -151,10 +152,6 @@ impl<'a> Life<'a> {
     }
 
     fn register(&mut self, i: u8) -> Option<RegisterResponse> {
-        self.register_with(i, SupportedVersions::of_this_program(1))
-    }
-
-    fn register_with(&mut self, i: u8, versions: SupportedVersions) -> Option<RegisterResponse> {
         let signed = VerifiedCaller {
             key: key(i).public(),
             request_counter: self.at.wall_ms,
@@ -174,7 +171,7 @@ impl<'a> Life<'a> {
             rpc_url: format!("http://node{i}:8545"),
             software_version: String::new(),
             zone: None,
-            supported_versions: versions,
+            supported_versions: SupportedVersions::of_this_program(1),
         };
         let answer =
             self.input(|core, at| core.nodes().register(at, signed, Some(&token), &request))?;
@@ -390,31 +387,6 @@ fn the_store_refuses_a_second_record_for_an_epoch_and_one_from_an_outdated_recov
         Err(StoreWriteRefusal::OldBallot(ballot))
     );
     assert_eq!(disk.stored, before, "a refused write changes nothing");
-}
-
-#[test]
-fn a_genesis_has_compact_storage_unless_a_validator_would_refuse_it() {
-    for (last, is_compact) in [
-        (SupportedVersions::of_this_program(1), true),
-        (SupportedVersions::unannounced(), false),
-    ] {
-        let mut disk = Disk {
-            stored: StoreContents::default(),
-            left: usize::MAX,
-        };
-        let mut life = Life::start(&mut disk, 1).unwrap();
-        life.reconcile(&mut Vec::new()).unwrap();
-        for i in 1..NODES {
-            life.register_with(i, SupportedVersions::of_this_program(1))
-                .unwrap();
-        }
-        life.register_with(NODES, last).unwrap();
-        let chain = life.core.state().membership.chain().unwrap();
-        assert_eq!(
-            chain.genesis_document.axolotl().uses_compact_storage,
-            is_compact
-        );
-    }
 }
 
 #[test]

@@ -214,7 +214,7 @@ fn discovered_node(state: &KernelState, node: &Node, now: Now) -> DiscoveredNode
         multiaddrs: dialable_addresses(state, &node.record),
         role: candidates::role(state, &node.record, now),
         is_leader: state.validator_conduct.leader() == Some(&node.record.label),
-        height: heartbeat.map(|(_, beat)| beat.height).unwrap_or_default(),
+        height: heartbeat.map_or_default(|(_, beat)| beat.height),
     }
 }
 

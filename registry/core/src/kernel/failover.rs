@@ -87,7 +87,6 @@ impl ReplicaLeadershipPeriod {
 /// The identity and revision of a store in etcd, from a linearizable read or a committed write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StorePosition {
-    /// Id of the etcd cluster.
     #[serde(rename = "cluster")]
     pub etcd_cluster_id: u64,
     /// When `axolotl` created, moved or restored the store, in milliseconds since 1970. Each of

@@ -161,6 +161,11 @@ impl Membership {
         })
     }
 
+    /// Returns whether a key has a seat, is about to get one, or ever had one.
+    pub(crate) fn has_or_had_seat(&self, key: &PublicKey) -> bool {
+        self.has_or_gets_seat(key) || self.has_named(key)
+    }
+
     pub(crate) fn set_target(&mut self, target: StoredValidatorTarget, out: &mut EffectCollector) {
         out.persist(StoreWrite::ValidatorTarget(target));
         self.target_validator_count = target.requested_validators;

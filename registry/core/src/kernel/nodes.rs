@@ -49,6 +49,14 @@ impl Node {
             .map(|(_, heartbeat)| heartbeat)
     }
 
+    /// Returns whether the node's current process has announced a release that is too old.
+    ///
+    /// Only a heartbeat shows that the record is that of the current process. Otherwise the record
+    /// may be a placeholder, or that of a stopped node which returns with a newer program.
+    pub(crate) fn runs_too_old_release(&self) -> bool {
+        self.last_heartbeat().is_some() && self.record.supported_versions.is_too_old()
+    }
+
     /// Returns whether the node reports that its data directory has vanished.
     pub fn has_lost_data(&self) -> bool {
         self.last_heartbeat()
@@ -404,8 +412,8 @@ impl RegisteredNodes {
             .filter(|_| volatile.last_heartbeat.is_some());
         volatile.hung_since = is_hung.then_some(ongoing_hang_since.unwrap_or(at.monotonic_now));
 
-        // Keep the previous disk figures if the heartbeat has none. A node of release 0.5 reports
-        // no resources in its first second, and that must not clear the alert about its disk.
+        // Keep the previous disk figures if the heartbeat has none. A node may be unable to measure
+        // its resources, and that must not clear the alert about its disk.
         let has_just_exited_on_full_disk = volatile
             .full_disk_exit_at
             .is_some_and(|exited_at| at.monotonic_now < exited_at + FULL_DISK_EXIT_TTL);

@@ -9,7 +9,7 @@ use axolotl_common::{
     PublicKey,
     recovery::max_recovery_message_bytes,
     registry_api::{Directive, SignedDirective},
-    short_form::{SHORT_FORM_VERSION, SignatureForm},
+    short_form::SignatureForm,
 };
 
 use super::{discovery, settings::CoreSettings, state::KernelState};
@@ -41,12 +41,8 @@ pub(crate) fn directive_form(
         .last_heartbeat()
         .and_then(|heartbeat| heartbeat.params.as_ref())
         .is_some_and(|params| params.newest().authority_signs_short_form);
-    let node_supports_short_form =
-        node.record.supported_versions.newest_params_version >= SHORT_FORM_VERSION;
 
-    SignatureForm::short_if(
-        (store_expects_short_form || node_reports_short_form) && node_supports_short_form,
-    )
+    SignatureForm::short_if(store_expects_short_form || node_reports_short_form)
 }
 
 /// Returns the size in bytes of the longest message that healing may need signed. Returns `None` if

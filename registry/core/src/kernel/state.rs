@@ -51,7 +51,6 @@ pub struct KernelState {
     pub admission_tokens: AdmissionTokens,
     /// The chain and its validator set.
     pub membership: Membership,
-    /// Managed nodes.
     pub managed_nodes: Fleet,
     /// How validators behave in consensus.
     pub validator_conduct: ValidatorConduct,
@@ -72,7 +71,6 @@ pub struct KernelState {
     pub(crate) genesis_validator_keys: Vec<PublicKey>,
     /// The generation of this registry's authority key.
     pub(crate) authority_generation: u64,
-    /// The recovery in progress.
     pub(crate) recovery_in_progress: Option<RecoveryProgress>,
     /// Whether the store is this registry's own, or was restored or adopted.
     pub(crate) store_provenance: StoreProvenance,
@@ -221,20 +219,19 @@ impl KernelState {
         version
     }
 
-    /// Returns whether a node's release supports the chain's forks, parameter records and
-    /// ownership, and shares a protocol version with every validator.
+    /// Returns whether a node's release is not too old, supports the chain's forks and parameter
+    /// records, and shares a protocol version with every validator.
     pub(crate) fn is_compatible_with_validators(&self, record: &NodeRecord) -> bool {
         let Some(chain) = self.membership.chain() else {
             return true;
         };
         let versions = &record.supported_versions;
 
+        let node = self.nodes.by_key(&record.public_key);
+        let is_too_old = node.is_some_and(Node::runs_too_old_release);
         let supports_chain_rules = chain.newest_fork() <= versions.newest_fork
-            && self.params_version(chain) <= versions.newest_params_version
-            && chain
-                .ownerships()
-                .all(|ownership| versions.supports_ownership(ownership));
-        if !supports_chain_rules {
+            && self.params_version(chain) <= versions.newest_params_version;
+        if is_too_old || !supports_chain_rules {
             return false;
         }
 

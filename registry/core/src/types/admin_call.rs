@@ -40,10 +40,8 @@ pub struct AdminCall {
 /// How an administrative call was answered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct CallOutcome {
-    /// The HTTP status.
     #[serde(rename = "status")]
     pub http_status: u16,
-    /// The code of the error.
     #[serde(rename = "error", skip_serializing_if = "Option::is_none")]
     pub error_code: Option<String>,
 }
@@ -76,13 +74,11 @@ impl fmt::Display for AdminCall {
     }
 }
 
-/// The key of an entry in the audit trail. It includes the time, because release 0.6 repeats event
-/// IDs after a restore.
+/// The key of an entry in the audit trail. It includes the time, because a stored trail may repeat
+/// event IDs after a restore.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AuditKey {
-    /// The ID of the event.
     pub event_id: u64,
-    /// The time of the event.
     pub event_time: String,
 }
 

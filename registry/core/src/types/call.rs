@@ -22,7 +22,6 @@ pub enum CallError {
     /// Another process holds the caller's key.
     #[error("{refusal}")]
     OtherProcess {
-        /// The refusal.
         refusal: CallRefusal,
         /// The authority's signature over the refusal.
         proof: Box<SignedStopOrNoVoteOrder>,

@@ -36,10 +36,8 @@ use crate::features::{
 pub enum ClusterEvent {
     /// The registry started, and its store knows the chain.
     Started {
-        /// Counter of the start.
         #[serde(rename = "start")]
         registry_start_counter: u64,
-        /// The chain.
         chain_id: ChainId,
         /// Number of registered nodes.
         #[serde(rename = "nodes")]
@@ -47,7 +45,6 @@ pub enum ClusterEvent {
     },
     /// The registry started, and the genesis is not formed.
     StartedForming {
-        /// Counter of the start.
         #[serde(rename = "start")]
         registry_start_counter: u64,
         /// Number of validators that the genesis needs.
@@ -59,7 +56,6 @@ pub enum ClusterEvent {
     },
     /// The registry started on an empty store although a chain exists.
     StartedWithoutStore {
-        /// Counter of the start.
         #[serde(rename = "start")]
         registry_start_counter: u64,
         /// Hash of the chain's genesis document.
@@ -81,7 +77,6 @@ pub enum ClusterEvent {
     RuntimeReturned,
     /// A process of a node registered.
     Registered {
-        /// Label of the node.
         node: NodeId,
         /// Number of starts of its data directory.
         incarnation: u64,
@@ -98,51 +93,39 @@ pub enum ClusterEvent {
     },
     /// The genesis was formed.
     GenesisFormed {
-        /// The chain.
         chain_id: ChainId,
         /// Hash of the genesis document.
         genesis: Hash,
-        /// Its validators.
         validators: Vec<NodeId>,
     },
     /// A node has become healthy.
-    Healthy {
-        /// Label of the node.
-        node: NodeId,
-    },
+    Healthy { node: NodeId },
     /// A node failed.
     Failed {
-        /// Label of the node.
         node: NodeId,
         /// Why the node counts as failed.
         why: NodeStateReason,
     },
     /// The registry receives no heartbeats from a node, but the node's peers reach it.
     Unreachable {
-        /// Label of the node.
         node: NodeId,
         /// How long ago the last heartbeat arrived.
         why: NodeStateReason,
     },
     /// The votes of a validator do not reach the others.
     NotVoting {
-        /// Label of the node.
         node: NodeId,
         /// Symptom and its evidence.
         symptom: NodeVotingFault,
     },
     /// A validator signed two conflicting messages.
     Equivocated {
-        /// Label of the node.
         node: NodeId,
         /// Symptom and its evidence.
         symptom: NodeVotingFault,
     },
     /// The votes of a validator arrive again.
-    VotesAgain {
-        /// Label of the node.
-        node: NodeId,
-    },
+    VotesAgain { node: NodeId },
     /// An earlier event opens an incident, or continues one.
     IncidentDetected {
         /// The validator that failed; absent if the quorum is lost.
@@ -151,15 +134,9 @@ pub enum ClusterEvent {
         cause: Notice,
     },
     /// A node that started during an incident has caught up with the chain.
-    CaughtUp {
-        /// Label of the node.
-        node: NodeId,
-    },
+    CaughtUp { node: NodeId },
     /// A validator that had failed, or its successor, has started to vote.
-    StartedVoting {
-        /// Label of the node.
-        node: NodeId,
-    },
+    StartedVoting { node: NodeId },
     /// The other validators have reported how an incident affected clients.
     IncidentMeasured {
         /// ID of the event that opened the incident.
@@ -169,41 +146,33 @@ pub enum ClusterEvent {
         longest_wait_ms: Option<u32>,
     },
     /// Another validator has become the leader.
-    Leads {
-        /// Label of the node.
-        node: NodeId,
-    },
+    Leads { node: NodeId },
     /// The registry has decided to add a node.
     NodeAdded {
-        /// Label of the node.
         node: NodeId,
         /// Why the node is added.
         why: SpawnReason,
     },
     /// A node was started for the first time.
     Spawned {
-        /// Label of the node.
         node: NodeId,
         /// Process or container of the node.
         runtime: RuntimeInfo,
     },
     /// A node was started again with its data.
     Restarted {
-        /// Label of the node.
         node: NodeId,
         /// Process or container of the node.
         runtime: RuntimeInfo,
     },
     /// A person started a node that had been stopped on purpose.
     StartedByHand {
-        /// Label of the node.
         node: NodeId,
         /// Process or container of the node.
         runtime: RuntimeInfo,
     },
     /// A node crashed, or could not be started.
     Exited {
-        /// Label of the node.
         node: NodeId,
         /// How the node crashed.
         how: CrashCause,
@@ -216,54 +185,37 @@ pub enum ClusterEvent {
     },
     /// A person stopped a node.
     Stopped {
-        /// Label of the node.
         node: NodeId,
         /// How the node was stopped.
         how: DeliberateStop,
     },
     /// The registry stopped a node.
-    StoppedByRegistry {
-        /// Label of the node.
-        node: NodeId,
-    },
+    StoppedByRegistry { node: NodeId },
     /// A node that the operator drained or deleted has stopped.
-    TakenOut {
-        /// Label of the node.
-        node: NodeId,
-    },
+    TakenOut { node: NodeId },
     /// A node is to be removed.
     RemovalDecided {
-        /// Label of the node.
         node: NodeId,
         /// Why the node is removed.
         why: RemovalReason,
     },
     /// A node was removed.
-    Removed {
-        /// Label of the node.
-        node: NodeId,
-    },
+    Removed { node: NodeId },
     /// A record of the next epoch was signed.
     EpochSigned {
-        /// The epoch.
         epoch: Epoch,
         /// What the record changes.
         why: SeatChange,
     },
     /// An epoch is in force.
     EpochInForce {
-        /// The epoch.
         epoch: Epoch,
-        /// Its validators.
         validators: Vec<NodeId>,
         /// Quorum of these validators.
         quorum: usize,
     },
     /// A signed record expired before a block included it.
-    EpochVoid {
-        /// The epoch.
-        epoch: Epoch,
-    },
+    EpochVoid { epoch: Epoch },
     /// A node or an operator reported that the chain is stalled although it has work to do.
     NoBlocks {
         /// The reporter; absent when an operator reports.
@@ -300,7 +252,6 @@ pub enum ClusterEvent {
     },
     /// The operator drains or deletes a node.
     Leaving {
-        /// Label of the node.
         node: NodeId,
         /// Whether the node is drained or deleted.
         how: DepartureKind,
@@ -312,30 +263,19 @@ pub enum ClusterEvent {
         unreplicated_state_range: Option<[Height; 2]>,
     },
     /// An operator has a node killed, to simulate a crash.
-    KillRequested {
-        /// Label of the node.
-        node: NodeId,
-    },
+    KillRequested { node: NodeId },
     /// An operator approved a node: it may become a validator.
-    Approved {
-        /// Label of the node.
-        node: NodeId,
-    },
+    Approved { node: NodeId },
     /// An operator decided that a node may not become a validator.
-    Revoked {
-        /// Label of the node.
-        node: NodeId,
-    },
+    Revoked { node: NodeId },
     /// An owner endorsed a node.
     Endorsed {
-        /// The owner.
         owner: OwnerName,
         /// Key of the node.
         key: PublicKey,
     },
     /// An owner revoked a node.
     EndorsementRevoked {
-        /// The owner.
         owner: OwnerName,
         /// Key of the node.
         key: PublicKey,
@@ -368,10 +308,8 @@ pub enum ClusterEvent {
     BlocksStopped {
         /// The epoch in force.
         epoch: Epoch,
-        /// Height of the last block.
         #[serde(rename = "height")]
         last_block_height: Height,
-        /// Age of the last block.
         #[serde(rename = "seconds")]
         last_block_age_s: u64,
     },
@@ -379,22 +317,15 @@ pub enum ClusterEvent {
     BlocksResumed {
         /// Height of the newest block.
         height: Height,
-        /// Duration of the halt.
         #[serde(rename = "seconds")]
         halt_duration_s: u64,
     },
     /// The runtime can start nodes again.
     CanHeal,
     /// The data directory of a running node vanished.
-    DataLost {
-        /// Label of the node.
-        node: NodeId,
-    },
+    DataLost { node: NodeId },
     /// An operator starts a stopped node.
-    StartRequested {
-        /// Label of the node.
-        node: NodeId,
-    },
+    StartRequested { node: NodeId },
     /// Something happened to the data of a removed node. The inner event provides the code.
     #[serde(untagged)]
     #[strum(transparent)]

@@ -43,13 +43,9 @@ pub struct VolumeToExpand {
 #[strum(serialize_all = "snake_case")]
 pub enum DiskEvent {
     /// A node was designated as a full copy, which keeps every block so that others may prune.
-    FullCopyDesignated {
-        /// Label of the node.
-        node: NodeId,
-    },
+    FullCopyDesignated { node: NodeId },
     /// The runtime accepted a request for a larger volume.
     VolumeExpanding {
-        /// Label of the node.
         node: NodeId,
         /// The requested size, MiB.
         #[serde(rename = "mib")]

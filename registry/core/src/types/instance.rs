@@ -39,7 +39,6 @@ pub struct Machine {
 /// A process or container that runs a node, with all that is needed to find and stop it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
-    /// Label of the node.
     pub node: NodeId,
     /// Number of this start of the node.
     #[serde(rename = "generation")]
@@ -243,7 +242,6 @@ pub struct RuntimeCapabilities {
 /// The specification of an instance that the runtime is to start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpawnSpec {
-    /// Label of the node.
     pub node: NodeId,
     /// Number of the node, which determines its addresses.
     pub node_number: u64,
@@ -289,7 +287,6 @@ pub enum RuntimeCommand {
     Stop(Instance),
     /// Remove a node, and report to the core whether any of its data is left.
     Remove {
-        /// Label of the node.
         node: NodeId,
         /// Instance that must be stopped first.
         instance_to_stop: Option<Instance>,
@@ -312,7 +309,6 @@ pub enum InstanceExit {
 /// An instance that the runtime has, running or not.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedInstance {
-    /// The instance.
     pub instance: Instance,
     /// What created the instance.
     pub created_by: InstanceOrigin,
@@ -327,14 +323,12 @@ pub enum RuntimeChange {
     Started(ListedInstance),
     /// An instance was sent a signal to exit. Only Docker reports this.
     Signalled {
-        /// Label of the node.
         node: NodeId,
         /// [`Instance::runtime_handle`] of the instance.
         runtime_handle: String,
     },
     /// An instance ended.
     Ended {
-        /// Label of the node.
         node: NodeId,
         /// [`Instance::runtime_handle`] of the ended instance.
         runtime_handle: String,
@@ -343,14 +337,12 @@ pub enum RuntimeChange {
     },
     /// An instance was removed, by the registry or by others.
     Removed {
-        /// Label of the node.
         node: NodeId,
         /// [`Instance::runtime_handle`] of the removed instance.
         runtime_handle: String,
     },
     /// An instance exists but cannot run, for example because its image cannot be pulled.
     Blocked {
-        /// Label of the node.
         node: NodeId,
         /// [`Instance::runtime_handle`] of the instance.
         runtime_handle: String,

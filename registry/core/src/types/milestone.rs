@@ -22,7 +22,6 @@ pub enum RecoveryMilestone {
     },
     /// Validators that had sealed for an abandoned recovery vote again, in a later epoch.
     Healed {
-        /// The epoch in force.
         #[serde(rename = "epoch")]
         epoch_in_force: Epoch,
     },
@@ -30,13 +29,11 @@ pub enum RecoveryMilestone {
     #[serde(rename = "over")]
     #[strum(serialize = "over")]
     Completed {
-        /// The epoch in force.
         #[serde(rename = "epoch")]
         epoch_in_force: Epoch,
     },
     /// An attempt was opened under a new ballot.
     BallotOpened {
-        /// The ballot.
         ballot: Ballot,
         /// All epochs up to this one are to be sealed.
         #[serde(rename = "epoch")]

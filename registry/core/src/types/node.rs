@@ -225,7 +225,6 @@ pub enum DepartureKind {
 /// to limit how often that is done, and to notice when the successor has the same problem.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnheardValidatorReplacement {
-    /// Key of the replaced validator.
     #[serde(rename = "replaced")]
     pub replaced_validator_key: PublicKey,
     /// How often the replaced validator's data directory had been started by then.

@@ -1,12 +1,9 @@
 //! Refusals of calls about the owners of the seats.
 
-use axolotl_common::{
-    NodeId,
-    owners::{OwnerFault, OwnerName},
-};
+use axolotl_common::owners::{OwnerFault, OwnerName};
 use serde::Serialize;
 
-use super::{refusal::CallRefusal, text::join_labels};
+use super::refusal::CallRefusal;
 
 /// Why a call about the owners is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, thiserror::Error)]
@@ -28,10 +25,7 @@ pub enum OwnershipCallRefusal {
     },
     /// The change would take a seat from an owner who has none.
     #[error("{owner} has no seat")]
-    NoSeat {
-        /// The owner.
-        owner: OwnerName,
-    },
+    NoSeat { owner: OwnerName },
     /// The key belonged to an owner before. It would return without that owner's revocations.
     #[error(
         "this key was an owner's before, and the nodes that it revoked would be endorsed again; create a new one"
@@ -40,16 +34,6 @@ pub enum OwnershipCallRefusal {
     /// The request would change nothing.
     #[error("this would change nothing")]
     Unchanged,
-    /// Some validators run a release that does not support owners, or the charter.
-    #[error(
-        "{} must first be upgraded to a release that supports this change of the owners",
-        join_labels(validators_lacking_support, ", ")
-    )]
-    Unsupported {
-        /// The validators.
-        #[serde(rename = "nodes")]
-        validators_lacking_support: Vec<NodeId>,
-    },
     /// The chain would halt after the change.
     #[error(
         "only {voting_new_validators} of the new validators would be voting (quorum {quorum}); first endorse and start a node for each new \
@@ -87,7 +71,6 @@ pub enum OwnershipCallRefusal {
         "{owner} has {max_endorsed_nodes} endorsed nodes, which is the limit; revoke one that is no longer used"
     )]
     TooMany {
-        /// The owner.
         owner: OwnerName,
         /// The limit.
         #[serde(rename = "most")]
@@ -107,7 +90,6 @@ pub struct MissingOwners {
     /// The owners with a seat and without a reachable node.
     #[serde(rename = "owners")]
     pub unreachable_owners: Vec<OwnerName>,
-    /// Seats of the other owners.
     #[serde(rename = "seats")]
     pub seats_of_other_owners: usize,
     /// Seats that a quorum needs.

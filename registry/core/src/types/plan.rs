@@ -125,10 +125,7 @@ pub enum SeatChange {
         successor: NodeId,
     },
     /// A node joins the validator set in an additional seat.
-    Added {
-        /// The node.
-        node: NodeId,
-    },
+    Added { node: NodeId },
     /// A validator leaves, because there are more than desired.
     Surplus {
         /// The validator.
@@ -352,47 +349,34 @@ pub enum PlanAction {
 #[strum(serialize_all = "snake_case")]
 pub enum PlanWaitReason {
     /// A node will be restarted after its back-off.
-    BackOff {
-        /// Label of the node.
-        node: NodeId,
-    },
+    BackOff { node: NodeId },
     /// A validator does not vote, most likely for a short time.
     Validator {
-        /// Label of the node.
         node: NodeId,
         /// Reason for the validator's state.
         why: NodeStateReason,
     },
     /// A validator is to be replaced.
     Replacement {
-        /// Label of the node.
         node: NodeId,
         /// Reason for the validator's state.
         why: NodeStateReason,
     },
     /// A validator leaves by the operator's decision.
-    Departure {
-        /// Label of the node.
-        node: NodeId,
-    },
+    Departure { node: NodeId },
     /// A node that has left the validator set keeps running, because other nodes are fetching its
     /// pending transactions, or old blocks of which there are too few copies.
-    History {
-        /// Label of the node.
-        node: NodeId,
-    },
+    History { node: NodeId },
     /// All validators were stopped manually.
     AllStopped,
     /// A node that is needed has not caught up yet.
     Candidate {
-        /// Label of the node.
         node: NodeId,
         /// Progress of the node.
         why: NodeStateReason,
     },
     /// A spare cannot replace a validator yet.
     SpareNotReady {
-        /// Label of the node.
         node: NodeId,
         /// Progress of the node.
         why: NodeStateReason,
@@ -404,10 +388,7 @@ pub enum PlanWaitReason {
         spares_not_added: usize,
     },
     /// A node that has caught up may become a validator once an operator approves it.
-    Approval {
-        /// Label of the node.
-        node: NodeId,
-    },
+    Approval { node: NodeId },
     /// More nodes are needed, and an operator must start them, because this registry starts none.
     #[serde(rename = "others")]
     #[strum(serialize = "others")]
@@ -468,7 +449,6 @@ pub enum PlanWaitReason {
     /// A validator's votes do not reach the others, but its replacement is deferred, because
     /// another validator was recently replaced for the same reason.
     SwapPause {
-        /// Label of the node.
         node: NodeId,
         /// Minutes until the node may be replaced.
         #[serde(rename = "minutes")]
@@ -478,21 +458,16 @@ pub enum PlanWaitReason {
     /// replacement would not help, so an operator has to act.
     #[serde(rename = "same_symptom")]
     #[strum(serialize = "same_symptom")]
-    SuccessorVotesLost {
-        /// Label of the node.
-        node: NodeId,
-    },
+    SuccessorVotesLost { node: NodeId },
     /// A lost quorum is being recovered.
     Recovery(RecoveryProgress),
     /// A record is signed, and no block carries it yet.
     Record {
-        /// Epoch of the record.
         #[serde(rename = "epoch")]
         pending_record_epoch: Epoch,
     },
     /// A change of the validator set is deferred, because the old or the new set lacks a quorum.
     Quorum {
-        /// The change.
         change: SeatChange,
         /// Which quorum is lacking, with the numbers.
         #[serde(rename = "lack")]

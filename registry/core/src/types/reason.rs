@@ -173,8 +173,8 @@ pub enum NodeStateReason {
     JustCaughtUp,
     /// The node is some blocks behind.
     Behind,
-    /// The node's release does not share a protocol version with every validator, or does not
-    /// support a fork that the chain has activated.
+    /// The node's release is too old, does not share a protocol version with every validator, or
+    /// does not support a fork that the chain has activated.
     OtherProtocol,
     /// The node's data directory vanished while the node was running.
     DataLost,
@@ -250,7 +250,7 @@ impl fmt::Display for NodeStateReason {
             Self::JustCaughtUp => f.write_str("just caught up"),
             Self::Behind => f.write_str("not caught up"),
             Self::OtherProtocol => f.write_str(
-                "its release does not share a protocol version with every validator, or does not support a fork that the chain \
+                "its release is too old, does not share a protocol version with every validator, or does not support a fork that the chain \
                  has activated; upgrade it",
             ),
         }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use axolotl_common::{
-    ChainId, Epoch, Fork, Hash, Height, NodeId, forks::ForkChangeFault,
+    ChainId, Epoch, Fork, Hash, Height, NodeId, OldestRelease, forks::ForkChangeFault,
     membership::PlannedRecordFault, params::ParamsFault, tokens::TokenId,
 };
 use serde::Serialize;
@@ -39,12 +39,18 @@ pub enum CallRefusal {
         "this node's key is barred: it was revoked, or its owner has left; a node with a new key can be admitted"
     )]
     Barred,
+    /// The node never had a seat, and its release is no longer supported.
+    #[error(
+        "this node's release ({release}) is older than {oldest_supported}, the oldest that the registry supports; start the \
+         node with a newer program. A chain of an older release is upgraded through {oldest_supported}, or with all nodes stopped"
+    )]
+    ReleaseTooOld {
+        release: String,
+        oldest_supported: OldestRelease,
+    },
     /// The node is a validator, or is about to become one.
     #[error("{node} is a validator; drain it first")]
-    HasSeat {
-        /// Label of the node.
-        node: NodeId,
-    },
+    HasSeat { node: NodeId },
     /// The label belongs to a key that is down, and another key was started under it.
     #[error(
         "{node} is down; the node that was started with that label has a new key, and is registered as {new_label}. Check that it is \
@@ -59,10 +65,7 @@ pub enum CallRefusal {
     },
     /// No token has this id.
     #[error("there is no token {id}; `axolotl registry tokens list` shows all tokens")]
-    NoSuchToken {
-        /// The id.
-        id: TokenId,
-    },
+    NoSuchToken { id: TokenId },
     /// The limit on valid validator tokens is reached.
     #[error("the limit of {MAX_TOKENS} valid validator tokens is reached; revoke one first")]
     TooManyTokens,
@@ -211,28 +214,17 @@ pub enum CallRefusal {
         "{node} signed two conflicting messages, so its key is banned from voting; give it a new data directory: it rejoins with a \
          new key, which can be approved"
     )]
-    Equivocated {
-        /// Label of the node.
-        node: NodeId,
-    },
+    Equivocated { node: NodeId },
     /// Nodes are killed on request on development chains only.
     #[error(
         "chain {chain_id} is not a development chain, so its nodes cannot be killed on request; drain or remove {node} instead"
     )]
-    RealChain {
-        /// The chain.
-        chain_id: ChainId,
-        /// Label of the node.
-        node: NodeId,
-    },
+    RealChain { chain_id: ChainId, node: NodeId },
     /// The registry runs no process or container of the node.
     #[error(
         "this registry is not running a process or container for {node}, so there is nothing to kill"
     )]
-    NotRunning {
-        /// Label of the node.
-        node: NodeId,
-    },
+    NotRunning { node: NodeId },
     /// The blocks whose loss is to be accepted are not missing.
     #[error("none of these blocks is known to be missing; see `axolotl status`")]
     NothingMissing,
@@ -245,7 +237,6 @@ pub enum CallRefusal {
     /// The data of a removed node may be needed.
     #[error("the data of {node} is needed: {why}; --force deletes it anyway")]
     DataNeeded {
-        /// Label of the node.
         node: NodeId,
         /// What the data is needed for.
         why: crate::features::history::types::RetentionReason,
@@ -284,10 +275,7 @@ pub enum CallRefusal {
     #[error(
         "every node already runs {release}; give each release its own path or image, so that rollback is possible"
     )]
-    RunsRelease {
-        /// The release.
-        release: String,
-    },
+    RunsRelease { release: String },
     /// Another upgrade is in progress.
     #[error("the upgrade to {release} is in progress; abort it first")]
     UpgradeUnderWay {
@@ -303,9 +291,7 @@ pub enum CallRefusal {
          upgrade to a newer release instead"
     )]
     NoWayBack {
-        /// Label of the node.
         node: NodeId,
-        /// Format of its data.
         #[serde(rename = "found")]
         current_data_format: u32,
         /// Newest format that the earlier release knows.
@@ -321,7 +307,6 @@ pub enum CallRefusal {
     #[serde(rename = "fork_between")]
     #[strum(serialize = "fork_between")]
     ForkPreventsRollback {
-        /// The fork.
         fork: Fork,
         /// Newest fork that the earlier release knows.
         #[serde(rename = "known")]
@@ -333,9 +318,7 @@ pub enum CallRefusal {
         join_labels(.validators_lacking_support, ", ")
     )]
     ForkUnknown {
-        /// The fork.
         fork: Fork,
-        /// The validators.
         #[serde(rename = "nodes")]
         validators_lacking_support: Vec<NodeId>,
     },
@@ -352,10 +335,7 @@ pub enum CallRefusal {
     },
     /// The requested change of forks is invalid.
     #[error("{fault}")]
-    ForkRefused {
-        /// Cause.
-        fault: ForkChangeFault,
-    },
+    ForkRefused { fault: ForkChangeFault },
     /// A rollback is impossible: the chain has changed its parameters, which the earlier release
     /// does not support.
     #[error(
@@ -371,7 +351,6 @@ pub enum CallRefusal {
         join_labels(.validators_lacking_support, ", ")
     )]
     ParamsUnknown {
-        /// The validators.
         #[serde(rename = "nodes")]
         validators_lacking_support: Vec<NodeId>,
     },
@@ -388,10 +367,7 @@ pub enum CallRefusal {
     },
     /// The requested change of parameters is invalid.
     #[error("{fault}")]
-    ParamsRefused {
-        /// Cause.
-        fault: ParamsFault,
-    },
+    ParamsRefused { fault: ParamsFault },
     /// Validators would discard the record for the requested change.
     #[error("validators would discard the record for this change: {cause}")]
     InvalidRecord {
@@ -402,10 +378,7 @@ pub enum CallRefusal {
     },
     /// A call about the owners of the seats is refused.
     #[error("{why}")]
-    Owners {
-        /// Cause.
-        why: OwnershipCallRefusal,
-    },
+    Owners { why: OwnershipCallRefusal },
     /// Another proposal is still open.
     #[error(
         "proposal {epoch} ({change}) is open, and only one can be; wait for it, or withdraw it with `axolotl registry owners withdraw`"
@@ -433,22 +406,13 @@ pub enum CallRefusal {
     #[error(
         "{node} is not managed by this registry, or is being removed; start it where it was created, for example with `systemctl start axolotl-node` or `docker compose up -d`"
     )]
-    NotStartable {
-        /// Label of the node.
-        node: NodeId,
-    },
+    NotStartable { node: NodeId },
     /// The node is already running.
     #[error("{node} is already running")]
-    AlreadyRunning {
-        /// Label of the node.
-        node: NodeId,
-    },
+    AlreadyRunning { node: NodeId },
     /// The registry is fenced, and so must not start a node.
     #[error("no node can be started: {why}")]
-    StartFenced {
-        /// The reason.
-        why: RegistryFenceReason,
-    },
+    StartFenced { why: RegistryFenceReason },
     /// An operator's decision about a recovery is refused. The reason provides the code.
     #[error(transparent)]
     #[serde(untagged)]
@@ -693,7 +657,6 @@ pub enum RecoveryRefusal {
     /// The genesis names offline keys, and too few of their holders accepted the loss.
     #[error("{}", missing_approvals(*.epoch_in_force, *.timeline_to_disown))]
     NotApproved {
-        /// The epoch in force.
         #[serde(rename = "epoch")]
         epoch_in_force: Epoch,
         /// The timeline to disown; absent for a forced recovery.

@@ -13,22 +13,15 @@ use strum::{IntoStaticStr, VariantNames};
 pub enum HaltRemedy {
     /// No node of these zones responds.
     SwitchOn {
-        /// The zones.
         zones: Vec<Zone>,
         /// Whether switching on any one of the zones restores the quorum.
         #[serde(rename = "any")]
         any_one_zone_suffices: bool,
     },
     /// Validators do not respond.
-    RestartNodes {
-        /// Their labels.
-        nodes: Vec<NodeId>,
-    },
+    RestartNodes { nodes: Vec<NodeId> },
     /// Managed validators were stopped manually.
-    StartNodes {
-        /// Their labels.
-        nodes: Vec<NodeId>,
-    },
+    StartNodes { nodes: Vec<NodeId> },
     /// Validators have failed with a full disk.
     FreeSpace {
         /// The zone of each such validator, or its label if it has no zone.
@@ -36,20 +29,11 @@ pub enum HaltRemedy {
         zones_or_node_labels: Vec<String>,
     },
     /// Validators report that they are hung.
-    CheckDisks {
-        /// Their labels.
-        nodes: Vec<NodeId>,
-    },
+    CheckDisks { nodes: Vec<NodeId> },
     /// Validators keep crashing.
-    ChangeRelease {
-        /// Their labels.
-        nodes: Vec<NodeId>,
-    },
+    ChangeRelease { nodes: Vec<NodeId> },
     /// Validators are starting or syncing.
-    AwaitNodes {
-        /// Their labels.
-        nodes: Vec<NodeId>,
-    },
+    AwaitNodes { nodes: Vec<NodeId> },
     /// A quorum of validators is running, but decides no block.
     CheckNetwork,
 }

@@ -103,7 +103,6 @@ pub struct HighestCertificate {
 /// The highest known certificate of an epoch that has ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EpochEnd {
-    /// The certificate.
     pub certificate: CommitCertificate,
     /// Whether nodes have confirmed that the epoch has no later block.
     #[serde(rename = "is_last")]
@@ -163,7 +162,6 @@ pub enum StoreWrite {
     ManagedNodes(Vec<StoredManagedNode>),
     /// Removes the record of a managed node, and that of the registered node which it ran.
     ForgetNode {
-        /// Label of the managed node.
         managed_node_label: NodeId,
         /// Label of the registered node.
         node: Option<NodeId>,

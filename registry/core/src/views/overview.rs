@@ -63,7 +63,7 @@ impl StatusAssembler<'_> {
 
         // Conditions are derived from the rest of the status, so they come last.
         let mut status = status::status(self.cluster, self.now, overview);
-        status.health_conditions = Some(conditions::evaluate(&status));
+        status.health_conditions = conditions::evaluate(&status);
         status
     }
 

@@ -71,7 +71,6 @@ pub(crate) struct StatusOverview {
     pub(crate) replicas: Vec<ReplicaStatus>,
     /// Obstacles and warnings.
     pub warnings: Vec<Notice>,
-    /// Work in progress.
     pub work_in_progress: Vec<Notice>,
     /// Newest decisions, newest first.
     pub recent_decisions: Vec<Event>,
@@ -81,7 +80,6 @@ pub(crate) struct StatusOverview {
     pub(crate) healing_readiness: HealingReadiness,
     /// What the loss of each zone means.
     pub(crate) zones: Option<ZonesStatus>,
-    /// The maintenance of a zone.
     pub(crate) zone_maintenance: Option<MaintenanceStatus>,
 }
 
@@ -158,8 +156,8 @@ fn node_status(
         is_leader: state.validator_conduct.leader() == Some(&record.label),
         is_healthy: verdict.state == NodeState::Healthy,
         last_heartbeat_at: rfc3339(node.volatile.last_seen_wall_ms),
-        height: beat.map(|beat| beat.height).unwrap_or_default(),
-        tx_pool_size: beat.map(|beat| beat.tx_pool_size).unwrap_or_default(),
+        height: beat.map_or_default(|beat| beat.height),
+        tx_pool_size: beat.map_or_default(|beat| beat.tx_pool_size),
         nonce_gapped_tx_count: beat
             .map(|beat| beat.nonce_gapped_tx_count)
             .unwrap_or_default(),
@@ -182,11 +180,11 @@ fn node_status(
         resource_usage: beat.and_then(|beat| beat.resource_usage),
         disk_full_in_s: disk_full_in.map(|time| time.as_secs()),
         disk_full_in_days: disk_full_in.map(|time| time.as_secs() / DAY.as_secs()),
-        oldest_held_block: beat.map(|beat| beat.oldest_held_block).unwrap_or_default(),
+        oldest_held_block: beat.map_or_default(|beat| beat.oldest_held_block),
         keeps_every_block: record.is_designated_full_history_node,
         voting_fault,
         block_proposal_faults: proposal_faults(state, &record.public_key),
-        peer_count: beat.map(|beat| beat.peer_count).unwrap_or_default(),
+        peer_count: beat.map_or_default(|beat| beat.peer_count),
         unreachable_validators: Vec::new(),
         node_start_count: record.incarnation,
         software_version: record.software_version.clone(),
@@ -356,7 +354,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
         is_consensus_possible: consensus_possible,
         majority_of_min_nodes: kernel.rules.min_validators / 2 + 1,
         quorum,
-        epoch: validators.map(|set| set.epoch()).unwrap_or_default(),
+        epoch: validators.map_or_default(|set| set.epoch()),
         forks: chain_with_known_rules.map(|chain| chain.forks_above(kernel.head(now))),
         params: chain_with_known_rules.map(|chain| Box::new(params(chain, kernel.head(now)))),
         genesis_height: kernel.membership.origin(),
@@ -378,7 +376,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
             .is_some_and(|chain| chain.genesis_document.axolotl().is_marked_for_development),
         authority: overview.authority,
         genesis_waits_for: forming::genesis_wait(kernel).as_ref().map(Notice::from),
-        health_conditions: None,
+        health_conditions: Vec::new(),
         warnings,
         planned_work: overview.work_in_progress,
         recent_decisions: overview.recent_decisions,

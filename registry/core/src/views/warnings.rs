@@ -41,7 +41,7 @@ impl WarningSources<'_> {
         all.extend(self.damage_warnings());
         all.extend(self.deployment_warnings());
         all.extend(self.disk_warnings());
-        all.extend(self.release_warning());
+        all.extend(self.release_warnings());
         all.extend(self.history_warnings());
         all.extend(self.backup_warnings());
         all.extend(self.archive_lag_warning());
@@ -92,9 +92,11 @@ impl WarningSources<'_> {
         .collect()
     }
 
-    fn release_warning(&self) -> Option<Notice> {
-        let drift = ReleaseDrift::of(self.cluster)?;
-        Some(Notice::from(&OperatorWarning::ReleaseDiffers(drift)))
+    fn release_warnings(&self) -> Vec<Notice> {
+        let now = self.clock_readings.monotonic_now;
+        let too_old = warnings::old_release_warning(&self.cluster.kernel, now);
+        let drift = ReleaseDrift::of(self.cluster).map(OperatorWarning::ReleaseDiffers);
+        too_old.iter().chain(&drift).map(Notice::from).collect()
     }
 
     fn history_warnings(&self) -> Vec<Notice> {

@@ -42,7 +42,7 @@ pub struct BackupRules {
 impl BackupRules {
     /// Suits daily backups, and raises no warning for a chain that is never backed up.
     pub const DEFAULT: Self = Self {
-        max_age: Duration::from_secs(36 * 3_600),
+        max_age: Duration::from_hours(36),
         is_overdue_without_backup: false,
         is_continuous: false,
         max_continuous_backup_lag: Duration::from_secs(30),

@@ -1,8 +1,7 @@
 //! The catalogue of health conditions, and which of them hold (decision 72).
 //!
 //! `axolotl status --check`, the dashboard, the webhook and the metric all read the result of
-//! [`evaluate`]. That result depends only on the status, so a command can also evaluate a registry
-//! of an earlier release.
+//! [`evaluate`]. That result depends only on the status.
 
 mod faults;
 mod margin;
@@ -77,15 +76,6 @@ pub fn event_policy(code: &str) -> AlertPolicy {
 pub fn raise(notice: impl Into<Notice>) -> HealthCondition {
     let notice = notice.into();
     policy(&notice.code).unwrap_or(UNDECLARED).raise(notice)
-}
-
-/// Returns the conditions that a registry reports. A registry of an earlier release may not report
-/// them, in which case they are evaluated from its status.
-pub fn of(status: &StatusResponse) -> Vec<HealthCondition> {
-    status
-        .health_conditions
-        .clone()
-        .unwrap_or_else(|| evaluate(status))
 }
 
 /// Returns the conditions that hold, those of the whole chain first.

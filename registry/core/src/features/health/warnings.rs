@@ -3,7 +3,7 @@
 use std::fmt;
 
 use axolotl_common::{
-    Epoch, FaultModel, Height, NodeId, QuorumRule, ValidatorSet, Zone,
+    Epoch, FaultModel, Height, NodeId, OldestRelease, QuorumRule, ValidatorSet, Zone,
     owners::OwnerName,
     registry_api::{MAX_LISTED_PEERS, Notice, ZoneLossEffect},
 };
@@ -17,6 +17,7 @@ use crate::{
     features::{scaling::spare_reports, upgrades::setting::ReleaseDrift},
     kernel::{
         discovery,
+        nodes::Node,
         observe::{fences, refusals},
         recovery::Recovery,
         state::KernelState,
@@ -64,10 +65,7 @@ pub enum OperatorWarning {
         why: Notice,
     },
     /// A reservation ran out before its maintenance had ended.
-    MaintenanceExpired {
-        /// The zone.
-        zone: Zone,
-    },
+    MaintenanceExpired { zone: Zone },
     /// A member of etcd is down.
     StoreDegraded {
         /// Its name in etcd.
@@ -86,9 +84,7 @@ pub enum OperatorWarning {
     },
     /// One owner holds a third of the seats or more.
     OwnerShare {
-        /// The owner.
         owner: OwnerName,
-        /// Its seats.
         seats: usize,
         /// All seats.
         n: usize,
@@ -102,6 +98,10 @@ pub enum OperatorWarning {
     },
     /// The owners have no charter.
     NoCharter,
+    /// The chain has owners or a block interval, and lacks the rules that 0.7 has for them.
+    OldestReleaseNotRaised,
+    /// Validators, or former ones, run a release that is no longer supported.
+    ReleaseTooOld { nodes: Vec<NodeId> },
     /// A proposal was voided with its approvals, and has a new record.
     ApproveAgain {
         /// Epoch of that record.
@@ -122,13 +122,9 @@ pub enum OperatorWarning {
         fault: Notice,
     },
     /// The data directories of running nodes have vanished.
-    DataLost {
-        /// Labels of the nodes.
-        nodes: Vec<NodeId>,
-    },
+    DataLost { nodes: Vec<NodeId> },
     /// Nodes lack a good copy of blocks that they once had.
     BlocksDamaged {
-        /// Labels of the nodes.
         nodes: Vec<NodeId>,
         /// The lowest such block.
         block: Height,
@@ -136,10 +132,7 @@ pub enum OperatorWarning {
         platform: Platform,
     },
     /// Nodes have certified blocks that are not on the chain.
-    ConflictingBlocks {
-        /// Labels of the nodes.
-        nodes: Vec<NodeId>,
-    },
+    ConflictingBlocks { nodes: Vec<NodeId> },
     /// Former validators, which the registry refuses, are running in an old epoch in which they had
     /// a seat.
     FormerValidatorBack {
@@ -147,10 +140,7 @@ pub enum OperatorWarning {
         nodes: Vec<NodeId>,
     },
     /// Nodes have replaced damaged blocks in the last hour.
-    BlocksRepaired {
-        /// Labels of the nodes.
-        nodes: Vec<NodeId>,
-    },
+    BlocksRepaired { nodes: Vec<NodeId> },
     /// The timestamp of the last block is ahead of the registry's clock.
     HeadInFuture {
         /// How far the timestamp is ahead.
@@ -158,7 +148,6 @@ pub enum OperatorWarning {
     },
     /// TLS certificates of nodes are due for renewal.
     CertificateExpiring {
-        /// Labels of the nodes.
         nodes: Vec<NodeId>,
         /// When the first certificate expires, in RFC 3339 format.
         time: String,
@@ -183,7 +172,6 @@ pub enum OperatorWarning {
     NoStandby,
     /// Running nodes were started with settings that have changed since.
     StaleSettings {
-        /// Labels of the nodes.
         nodes: Vec<NodeId>,
         /// Decides the advice.
         platform: Platform,
@@ -205,6 +193,7 @@ impl OperatorWarning {
                 fault: Notice::new("no_image", "there is no image axolotl-node"),
             }),
             critical("AxolotlDataLost").declare(&Self::DataLost { nodes: nodes() }),
+            critical("AxolotlReleaseTooOld").declare(&Self::ReleaseTooOld { nodes: nodes() }),
             damaged.declare(&Self::BlocksDamaged {
                 nodes: nodes(),
                 block: Height(12),
@@ -266,12 +255,13 @@ impl OperatorWarning {
                 cause: "connection refused".to_owned(),
             }),
             info.declare(&Self::ReleaseDiffers(ReleaseDrift {
-                declared_release: "axolotl-node:0.7.0".to_owned(),
-                other_running_releases: vec!["axolotl-node:0.6.0".to_owned()],
+                declared_release: "axolotl-node:0.8.0".to_owned(),
+                other_running_releases: vec!["axolotl-node:0.7.0".to_owned()],
                 upgrade_obstacle: None,
             })),
             info.declare(&Self::ListCut { peers: 3, bars: 0 }),
             info.declare(&Self::NoCharter),
+            info.declare(&Self::OldestReleaseNotRaised),
             info.declare(&Self::OwnerShare {
                 owner: "acme".parse().expect("a valid name"),
                 seats: 2,
@@ -365,7 +355,7 @@ impl fmt::Display for OperatorWarning {
             Self::SignerLimited { bytes, fault } => write!(
                 f,
                 "the signer refuses a message of {bytes} bytes, so it may not sign the recovery of a lost quorum ({fault}). Run \
-                 `axolotl params set short-signatures=on`; that ends rollback to 0.5"
+                 `axolotl params set short-signatures=on`"
             ),
             Self::ReleaseDiffers(drift) => drift.fmt(f),
             Self::NoStandby => f.write_str(
@@ -435,6 +425,17 @@ impl fmt::Display for OperatorWarning {
             Self::NoCharter => f.write_str(
                 "the owners could not replace this registry; let them adopt a charter with \
                  `axolotl registry owners set-fault-model crash`",
+            ),
+            Self::OldestReleaseNotRaised => f.write_str(
+                "this chain keeps its old rules, so owners approve whole records instead of motions, and a block interval is \
+                 only a pause; run `axolotl params set oldest-release=0.7`",
+            ),
+            Self::ReleaseTooOld { nodes } => write!(
+                f,
+                "nodes that have or had a seat run a release older than {}, which is not supported: {}. They get no new seat; \
+                 upgrade or replace them, and wipe machine snapshots that hold the old program",
+                OldestRelease::OLDEST_SUPPORTED,
+                join_labels(nodes, ", ")
             ),
             Self::ApproveAgain { epoch, change } => write!(
                 f,
@@ -513,7 +514,7 @@ pub(crate) fn trust_warning(state: &KernelState) -> Option<OperatorWarning> {
 
     // Both the registry's setting and the fault model that the chain enforces must be satisfied.
     let configured_model = state.rules.survivor_fault_model;
-    let enforced_model = set.map(ValidatorSet::fault_model).unwrap_or_default();
+    let enforced_model = set.map_or_default(ValidatorSet::fault_model);
     let needed_survivors = configured_model
         .required_survivors(rule, validators)
         .max(enforced_model.enforced_survivors(rule, validators));
@@ -583,6 +584,7 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<OperatorWarning> {
         }),
         (peers + bars > 0).then_some(OperatorWarning::ListCut { peers, bars }),
         lacks_charter.then_some(OperatorWarning::NoCharter),
+        unraised_release_warning(state),
         state
             .rules
             .genesis_template_differences
@@ -598,6 +600,33 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<OperatorWarning> {
         .flatten()
         .chain(share_warnings(state))
         .collect()
+}
+
+/// Returns a warning if raising `oldest-release` would give the chain motions or a block period.
+fn unraised_release_warning(state: &KernelState) -> Option<OperatorWarning> {
+    let params = state.membership.chain()?.params.newest();
+    let is_unraised = params.oldest_allowed_release < Some(OldestRelease::V0_7);
+    let would_gain = state.membership.ownership().is_some() || params.min_block_interval_ms > 0;
+    (is_unraised && would_gain).then_some(OperatorWarning::OldestReleaseNotRaised)
+}
+
+/// Returns a warning about the nodes that are answered although their release is too old.
+pub(crate) fn old_release_warning(state: &KernelState, now: Now) -> Option<OperatorWarning> {
+    let is_running = |node: &&Node| {
+        let heartbeat = node.volatile.last_heartbeat.as_ref();
+        heartbeat.is_some_and(|(received_at, _)| state.rules.is_recent(*received_at, now))
+    };
+
+    let nodes: Vec<NodeId> = state
+        .nodes
+        .all()
+        .values()
+        .filter(is_running)
+        .filter(|node| node.runs_too_old_release())
+        .filter(|node| state.membership.has_or_had_seat(&node.record.public_key))
+        .map(|node| node.record.label.clone())
+        .collect();
+    (!nodes.is_empty()).then_some(OperatorWarning::ReleaseTooOld { nodes })
 }
 
 /// Returns a warning for each owner of a third of the seats or more.

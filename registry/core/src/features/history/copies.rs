@@ -38,17 +38,7 @@ pub(crate) fn claimed(state: &KernelState, beat: &Heartbeat) -> BlockRanges {
         .oldest_held_block
         .max(state.membership.origin().first_block());
     let held = BlockRanges::of(oldest, if beat.is_syncing { beat.height } else { HEAD });
-    held.without(&gaps(beat))
-}
-
-/// Returns the blocks that a node cannot serve, from its oldest block on. A node of an earlier
-/// release reports only its lowest damaged block.
-fn gaps(beat: &Heartbeat) -> BlockRanges {
-    let damaged = beat
-        .block_damage
-        .and_then(|damage| damage.lowest_unrepaired_block);
-    beat.damaged_block_ranges
-        .union(&damaged.into_iter().collect())
+    held.without(&beat.damaged_block_ranges)
 }
 
 /// Returns whether a heartbeat reports damaged blocks that are not repaired yet.

@@ -38,7 +38,6 @@ const LARGE_BACKUP_KIB: usize = 768;
 pub enum DiskWarning {
     /// At the recent rate of growth, a node's disk will soon be full.
     DiskFillsUp {
-        /// Label of the node.
         node: NodeId,
         /// Whole hours until the disk is full.
         hours: u64,
@@ -47,9 +46,7 @@ pub enum DiskWarning {
     },
     /// Little space is left.
     DiskNearlyFull {
-        /// Label of the node.
         node: NodeId,
-        /// Its zone.
         #[serde(skip_serializing_if = "Option::is_none")]
         zone: Option<Zone>,
         /// Megabytes left.
@@ -57,7 +54,6 @@ pub enum DiskWarning {
     },
     /// The runtime failed to expand volumes that run short.
     VolumeNotExpanded {
-        /// Labels of the nodes.
         nodes: Vec<NodeId>,
         /// The runtime's reason for the first of them.
         fault: Notice,
@@ -73,7 +69,6 @@ pub enum DiskWarning {
     },
     /// A node stays above its size budget although it may prune.
     OverBudget {
-        /// Label of the node.
         node: NodeId,
         /// Size of its data, MiB.
         used_mib: u64,

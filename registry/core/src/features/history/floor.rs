@@ -59,10 +59,7 @@ pub(crate) fn configured(state: &KernelState, beat: &Heartbeat) -> Height {
     let first = state.membership.origin().first_block();
     match beat.block_retention {
         Some(_) => first,
-        None => beat
-            .configured_oldest_block
-            .unwrap_or(beat.oldest_held_block)
-            .max(first),
+        None => beat.configured_oldest_block.max(first),
     }
 }
 

@@ -32,7 +32,7 @@ use crate::{
 
 /// Another node is designated when a full copy has been silent for this long. A designation is
 /// permanent, so a mere restart must not cause one.
-const ABSENCE_TIMEOUT: Duration = Duration::from_secs(600);
+const ABSENCE_TIMEOUT: Duration = Duration::from_mins(10);
 /// A new full copy needs room for the data of the largest full copy, plus that size divided by this
 /// number.
 const SPACE_MARGIN_DIVISOR: u64 = 4;

@@ -43,7 +43,7 @@ pub(crate) fn serves_pool(
     let set = &chain.validators_in_force;
     let copied_up_to_epoch = other_healthy_nodes(state, label, verdicts)
         .filter(|(node, _)| set.contains(&node.record.public_key))
-        .filter_map(|(_, heartbeat)| heartbeat.txpools_copied_up_to_epoch)
+        .map(|(_, heartbeat)| heartbeat.txpools_copied_up_to_epoch)
         .max();
     copied_up_to_epoch.is_some_and(|epoch| epoch < set.epoch())
 }
@@ -57,7 +57,7 @@ pub(crate) fn unique_state(
 ) -> Option<[Height; 2]> {
     let leaving_node = state.nodes.all().get(label)?;
     let (_, heartbeat) = leaving_node.volatile.last_heartbeat.as_ref()?;
-    let oldest_state = heartbeat.state_history?.oldest_readable_state_height;
+    let oldest_state = heartbeat.state_history.oldest_readable_state_height;
 
     let mut held_elsewhere_from = heartbeat.height;
     for (node, other_heartbeat) in other_healthy_nodes(state, label, verdicts) {
@@ -68,8 +68,7 @@ pub(crate) fn unique_state(
             continue;
         }
 
-        // A node of an earlier release does not report its state history, and may hold all of it.
-        let history = other_heartbeat.state_history?;
+        let history = other_heartbeat.state_history;
         let holds_as_much = history.initial_state_height <= oldest_state
             && history.oldest_readable_state_height.0
                 <= oldest_state.0.saturating_add(PRUNING_SKEW_BLOCKS);

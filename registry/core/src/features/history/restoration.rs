@@ -46,7 +46,7 @@ const READER_START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Unreadable data is tried again after this time.
 const UNREADABLE_TTL: Duration = Duration::from_secs(120);
 /// A backfill that has added no block for this long has stalled.
-const STALL_TIMEOUT: Duration = Duration::from_secs(180);
+const STALL_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// What is known of the data of a node that does not run.
 #[derive(Clone, Debug, Default)]
@@ -151,7 +151,6 @@ impl BlockRestoration {
     ) {
         let floor = heartbeat
             .configured_oldest_block
-            .unwrap_or_default()
             .max(state.membership.origin().first_block());
         let lacking = heartbeat
             .oldest_held_block
@@ -168,10 +167,7 @@ impl BlockRestoration {
             _ => now,
         };
 
-        // A node of an earlier release reports no floor, but does report whether it backfills.
-        let wants_old_blocks =
-            heartbeat.configured_oldest_block.is_some() || heartbeat.catch_up_progress.is_some();
-        if lacking > 0 && wants_old_blocks {
+        if lacking > 0 {
             self.lacking_block_count_since
                 .insert(key, (lacking, last_progress_at));
         }

@@ -30,13 +30,13 @@ use crate::{
 };
 
 /// How long a node that has left can simply be started again. It outlasts a repair of its machine.
-pub(crate) const DEPARTED_TTL: Duration = Duration::from_secs(7 * 86_400);
+pub(crate) const DEPARTED_TTL: Duration = Duration::from_hours(7 * 24);
 /// How many stopped nodes stay on record. A gateway of release 0.7 reads only 256 nodes, stopped or
 /// not, and the largest validator set must fit beside these.
 pub(crate) const MAX_STOPPED_NODES: usize = 64;
 /// How long a node that would lose its approval may be silent in any case. This also keeps anybody
 /// with the join token from using up the node numbers, by registering one key after another.
-pub(crate) const MIN_SILENCE: Duration = Duration::from_secs(86_400);
+pub(crate) const MIN_SILENCE: Duration = Duration::from_hours(24);
 
 /// Returns the nodes whose records are to expire now.
 pub(crate) fn expired(cluster: &Cluster, now: Now) -> Vec<NodeId> {

@@ -247,7 +247,7 @@ fn full_history_nodes_are_chosen_by_disk_budget_zone_and_the_blocks_that_they_ho
             &[1, 5],
         ),
         (
-            "an earlier release",
+            "HISTORY_BLOCKS",
             |network| network.beats[0].block_retention = None,
             &[2, 3],
         ),

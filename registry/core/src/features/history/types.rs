@@ -88,7 +88,7 @@ pub enum Depth {
 }
 
 /// The state that, with the [`AcceptedLoss`], determines the chain's floor: the oldest block that
-/// nodes are expected to hold. Releases up to 0.6 ignore this state.
+/// nodes are expected to hold.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredFloor {
     /// The depth that each node last reported, whether or not it still runs.
@@ -143,20 +143,11 @@ impl KeptData {
 #[strum(serialize_all = "snake_case")]
 pub enum KeptDataEvent {
     /// The key of a replaced validator was destroyed.
-    KeyDestroyed {
-        /// Label of the node.
-        node: NodeId,
-    },
+    KeyDestroyed { node: NodeId },
     /// The data of a replaced validator was removed.
-    DataRemoved {
-        /// Label of the node.
-        node: NodeId,
-    },
+    DataRemoved { node: NodeId },
     /// An operator released the data of a removed node.
-    DataReleased {
-        /// Label of the node.
-        node: NodeId,
-    },
+    DataReleased { node: NodeId },
 }
 
 impl KeptDataEvent {
@@ -203,10 +194,7 @@ pub enum RetentionReason {
     /// The epoch in force has not finalised a block.
     FirstBlock,
     /// The chain of a node contradicts a record of the authority.
-    OpenConflict {
-        /// Label of the node.
-        node: NodeId,
-    },
+    OpenConflict { node: NodeId },
     /// Too few other nodes hold the blocks.
     FewCopies {
         /// The number of live nodes that hold the blocks.

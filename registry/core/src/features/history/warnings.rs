@@ -31,7 +31,6 @@ const MAX_NAMED_NODES: usize = 4;
 pub enum HistoryWarning {
     /// No running node holds some blocks, and the registry cannot restore them.
     HistoryMissing {
-        /// The blocks.
         blocks: BlockRanges,
         /// Nodes that are down and may hold them.
         nodes: Vec<NodeId>,
@@ -46,13 +45,9 @@ pub enum HistoryWarning {
         needs_full_node: bool,
     },
     /// No running node holds some blocks yet: they are fetched from kept data or the archive.
-    HistoryRestoring {
-        /// The blocks.
-        blocks: BlockRanges,
-    },
+    HistoryRestoring { blocks: BlockRanges },
     /// Too few running nodes hold some blocks, and no backfill makes progress.
     HistoryCopiesLow {
-        /// The blocks.
         blocks: BlockRanges,
         /// The desired number of copies.
         wanted: usize,

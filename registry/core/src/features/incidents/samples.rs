@@ -80,7 +80,7 @@ struct ValidatorCounters {
     received_at: Now,
     incarnation: u64,
     height: u64,
-    committed_transactions: Option<u64>,
+    committed_transactions: u64,
 }
 
 impl ValidatorCounters {
@@ -89,20 +89,17 @@ impl ValidatorCounters {
             received_at: reading.received_at,
             incarnation: reading.heartbeat.node_start_count,
             height: reading.heartbeat.height.0,
-            committed_transactions: reading
-                .heartbeat
-                .commit_stats
-                .map(|commits| commits.committed_transactions),
+            committed_transactions: reading.heartbeat.commit_stats.committed_transactions,
         }
     }
 
     /// Returns how fast a counter grew since an earlier heartbeat of the same process.
-    fn rate(self, before: Self, counter: fn(Self) -> Option<u64>) -> Option<u64> {
+    fn rate(self, before: Self, counter: fn(Self) -> u64) -> Option<u64> {
         let elapsed_ms = self
             .received_at
             .checked_sub(before.received_at)?
             .as_millis() as u64;
-        let increase = counter(self)?.checked_sub(counter(before)?)?;
+        let increase = counter(self).checked_sub(counter(before))?;
         increase
             .saturating_mul(RATE_SCALE * 1_000)
             .checked_div(elapsed_ms)
@@ -181,7 +178,7 @@ impl SampleHistory {
             )
         });
         let before = std::mem::replace(&mut self.last_validator_counters, counters.collect());
-        let rate = |counter: fn(ValidatorCounters) -> Option<u64>| {
+        let rate = |counter: fn(ValidatorCounters) -> u64| {
             let counters = self.last_validator_counters.iter();
             median(counters.filter_map(|(node, now)| now.rate(*before.get(node)?, counter)))
         };
@@ -191,7 +188,7 @@ impl SampleHistory {
             .len()
             .min(worst.fewest_voters.unwrap_or(usize::MAX));
         let chain = [
-            rate(|counters| Some(counters.height)),
+            rate(|counters| counters.height),
             rate(|counters| counters.committed_transactions),
             Some(fewest_voting as u64),
             worst.longest_block_wait_ms,

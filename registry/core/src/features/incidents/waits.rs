@@ -77,9 +77,7 @@ impl RecentBlockWaits {
             .retain(|_, run| is_recent(run.last_arrival_ms));
 
         let previous_run = self.runs_by_validator.remove(&beat.node_id);
-        let Some(report) = beat.commit_stats else {
-            return;
-        };
+        let report = beat.commit_stats;
 
         // A missed heartbeat or a restart of the validator starts a new run.
         let previous_position = (

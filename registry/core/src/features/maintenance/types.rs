@@ -26,7 +26,6 @@ pub enum ReservationStage {
 /// The reservation of a zone.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reservation {
-    /// The zone.
     pub zone: Zone,
     /// How far the maintenance is.
     pub stage: ReservationStage,
@@ -60,38 +59,24 @@ impl Reservation {
 pub enum MaintenanceEvent {
     /// A dry run found no obstacle.
     MaintenancePossible {
-        /// The zone.
         zone: Zone,
         /// Seats that would move.
         moves: usize,
     },
     /// A zone was reserved, or its reservation renewed.
     MaintenanceStarted {
-        /// The zone.
         zone: Zone,
         /// Seats that must move.
         moves: usize,
     },
     /// The operator requested the end.
-    MaintenanceEnding {
-        /// The zone.
-        zone: Zone,
-    },
+    MaintenanceEnding { zone: Zone },
     /// The zone is back, and the seats are rebalanced.
-    MaintenanceEnded {
-        /// The zone.
-        zone: Zone,
-    },
+    MaintenanceEnded { zone: Zone },
     /// The reservation ran out.
-    MaintenanceExpired {
-        /// The zone.
-        zone: Zone,
-    },
+    MaintenanceExpired { zone: Zone },
     /// There is nothing to end.
-    NoMaintenance {
-        /// The zone.
-        zone: Zone,
-    },
+    NoMaintenance { zone: Zone },
 }
 
 impl MaintenanceEvent {
@@ -136,10 +121,7 @@ pub enum MaintenanceRefusal {
     AwaitingHeartbeats,
     /// No node and no engine has this zone.
     #[error("zone {zone}: no node runs there; `axolotl status` lists the zones")]
-    UnknownZone {
-        /// The zone.
-        zone: Zone,
-    },
+    UnknownZone { zone: Zone },
     /// Another zone is reserved.
     #[error(
         "zone {zone} is under maintenance, and only one can be; run `axolotl maintenance end {zone}` first"
@@ -190,7 +172,6 @@ pub enum MaintenanceWait {
     SeatsMoving,
     /// A change of the validators is not in force yet.
     EpochPending {
-        /// Its epoch.
         epoch: Epoch,
         /// The chain's change delay, seconds.
         delay_s: u64,
@@ -199,7 +180,6 @@ pub enum MaintenanceWait {
     VotersMissing {
         /// The number of validators that are known to vote.
         voting: usize,
-        /// The quorum.
         quorum: usize,
     },
     /// The reservation would expire before the seats have moved.
@@ -212,10 +192,7 @@ pub enum MaintenanceWait {
     /// Nodes are being restarted with another release.
     UpgradeUnderWay,
     /// Nodes of the zone have not caught up.
-    NodesAway {
-        /// Their labels.
-        nodes: Vec<NodeId>,
-    },
+    NodesAway { nodes: Vec<NodeId> },
     /// etcd has not been probed since the request.
     StoreUnprobed,
     /// A member of etcd is down.

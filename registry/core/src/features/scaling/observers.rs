@@ -22,7 +22,6 @@ use crate::{
 pub(crate) struct Observer {
     /// Label of its instance.
     pub(crate) label: NodeId,
-    /// Number of the node.
     pub(crate) node_number: u64,
     /// Whether it follows the chain and answers.
     pub(crate) is_ready: bool,

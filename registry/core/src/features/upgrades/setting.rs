@@ -207,7 +207,6 @@ fn other_releases(cluster: &Cluster, release: &str) -> Vec<String> {
 /// A difference between the declared release and what the nodes run, which no upgrade is resolving.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ReleaseDrift {
-    /// The declared release.
     #[serde(rename = "release")]
     pub declared_release: String,
     /// The other releases that nodes run.

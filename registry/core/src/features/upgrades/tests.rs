@@ -136,14 +136,13 @@ fn a_fork_prevents_rollback_to_a_release_that_lacks_it() {
 
 #[test]
 fn a_parameter_change_needs_a_supporting_release_and_prevents_rollback() {
-    let mut network = Network::with_params_version(4, 0);
+    let mut network = Network::new(4);
+    network.restart_registry_beside_old_nodes();
     let (gas, signed) = (Some(30_000_000), "epoch_signed");
     assert_eq!(code(network.set_gas_limit(gas, None)), "params_unknown");
     network.upgrade("good", false).unwrap();
     network.run(LONG, Network::knows_next_fork);
     network.change(UpgradeDecision::Pause).unwrap();
-    // This release follows the first version of parameter records only.
-    assert_eq!(code(network.fix_base_fee()), "params_unknown");
     assert_eq!(code(network.set_gas_limit(gas, Some(1))), "params_too_soon");
     assert_eq!(code(network.set_gas_limit(Some(1), None)), "params_refused");
     assert_eq!(code(network.set_gas_limit(None, None)), "params_refused");
@@ -152,9 +151,6 @@ fn a_parameter_change_needs_a_supporting_release_and_prevents_rollback() {
         code(network.change(UpgradeDecision::Abort)),
         "params_between"
     );
-    // For a release without charters, a record must not expire before the one that it replaces.
-    let soon = Some(network.status().height.0 + 500);
-    assert_eq!(code(network.set_gas_limit(gas, soon)), "params_too_soon");
     assert_eq!(code(network.set_gas_limit(None, None)), signed);
     network.carry();
     let first = network.status().params.unwrap().params_in_force;

@@ -149,7 +149,6 @@ pub enum Setback {
     },
     /// The chain has activated a fork that the earlier release cannot follow.
     ForkActivated {
-        /// The fork.
         fork: Fork,
         /// Newest fork that the earlier release knows.
         known: Fork,
@@ -204,7 +203,6 @@ pub enum UpgradeStep {
     Skip(NodeId),
     /// Roll back or halt the upgrade, because the node did not return to service.
     Failed {
-        /// The node.
         node: NodeId,
         /// What happened.
         why: Setback,
@@ -221,15 +219,11 @@ pub enum UpgradeWaitReason {
     /// The failed nodes of a halted chain were restarted together, and must produce blocks first.
     UpgradeNeedsBlocks,
     /// The restarted node must vote for a while with the target release.
-    UpgradeTurn {
-        /// The node.
-        node: NodeId,
-    },
+    UpgradeTurn { node: NodeId },
     /// Another validator does not vote, or the node itself has sent no recent heartbeat.
     UpgradeNeedsValidator {
         /// The node whose turn is next.
         node: NodeId,
-        /// The validator.
         validator: NodeId,
     },
     /// The validator set is being changed, or nodes are being started or removed.
@@ -287,31 +281,22 @@ impl fmt::Display for UpgradeWaitReason {
 pub enum UpgradeEvent {
     /// An upgrade to another release was requested.
     UpgradeStarted {
-        /// The release.
         release: String,
         /// Number of managed nodes that the upgrade covers.
         nodes: usize,
     },
     /// A node is restarted with another release.
-    UpgradeRestarts {
-        /// The node.
-        node: NodeId,
-    },
+    UpgradeRestarts { node: NodeId },
     /// A node has voted for a while with its release.
-    NodeUpgraded {
-        /// The node.
-        node: NodeId,
-    },
+    NodeUpgraded { node: NodeId },
     /// A node did not vote with the new release, so every node is rolled back.
     UpgradeFailed {
-        /// The node.
         node: NodeId,
         /// What happened.
         why: Setback,
     },
     /// A node cannot be rolled back, or does not vote with the earlier release either.
     UpgradeHalted {
-        /// The node.
         node: NodeId,
         /// What happened.
         why: Setback,
@@ -323,10 +308,7 @@ pub enum UpgradeEvent {
     /// The operator aborted the upgrade.
     UpgradeAborted,
     /// Every node runs the release.
-    UpgradeCompleted {
-        /// The release.
-        release: String,
-    },
+    UpgradeCompleted { release: String },
     /// Every node runs the earlier release again.
     UpgradeRolledBack,
 }

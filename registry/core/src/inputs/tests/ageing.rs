@@ -111,7 +111,7 @@ impl<'a> Deployment<'a> {
                 "height": height, "epoch": epoch, "tx_pool_size": 0, "peers": 3, "voting": true,
             }))
             .unwrap();
-            beat.configured_oldest_block = Some(Height(0));
+            beat.txpools_copied_up_to_epoch = crate::cluster::tests::EVERY_POOL_COPIED;
             if number > NODES.into() {
                 beat.oldest_held_block = Height(self.oldest_block_of_successors);
             }

@@ -220,7 +220,7 @@ fn approvals_name_their_purpose(settings: CoreSettings) {
         (disown(1, LATER), 3, false, false),
         (disown(0, LATER), 1, false, false),
         (disown(0, LATER), 3, true, false),
-        (loss, 3, true, true),
+        (loss, 3, false, true),
     ];
     for (decision, signers, disowns, forces) in table {
         let approve = |signer: u8| Approval::new(&reference, &decision, &key(100 + signer));

@@ -6,6 +6,7 @@ use axolotl_common::registry_api::{Directive, RecoveryAnswer};
 use serde_json::{Value, json};
 
 use super::*;
+use crate::cluster::tests::EVERY_POOL_COPIED;
 
 pub(crate) fn label(node: u8) -> NodeId {
     NodeId::numbered(node.into())
@@ -180,7 +181,7 @@ impl<'a> Site<'a> {
                 let height = self.life.at.wall_ms / 5_000;
                 let mut beat = json!({
                     "node_id": self.label_of(node), "incarnation": incarnation, "seq": signed.request_counter, "height": height, "epoch": self.epoch,
-                    "tx_pool_size": 0, "peers": 3, "voting": true,
+                    "tx_pool_size": 0, "peers": 3, "voting": true, "pool_epoch": EVERY_POOL_COPIED,
                 });
                 for (name, value) in self
                     .reports

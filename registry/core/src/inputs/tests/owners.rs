@@ -13,7 +13,7 @@ fn name(owner: u8) -> OwnerName {
     format!("org{owner}").parse().unwrap()
 }
 
-fn founders() -> Vec<FoundingOwner> {
+pub(crate) fn founders() -> Vec<FoundingOwner> {
     let founder = |owner| FoundingOwner {
         name: name(owner),
         key: key(100 + owner).public(),
@@ -200,27 +200,4 @@ fn an_invalid_change_of_owners_is_refused_and_no_record_is_signed() {
         Some(OwnershipCallRefusal::Owned)
     );
     assert!(disk.stored.epoch_records.is_empty());
-}
-
-#[test]
-fn a_chain_gets_no_owners_while_its_validators_run_an_earlier_release() {
-    let mut disk = empty_disk();
-    let mut life = Life::start(&mut disk, 1).unwrap();
-    life.reconcile(&mut Vec::new()).unwrap();
-    for node in 1..=NODES {
-        life.register_with(node, SupportedVersions::unannounced())
-            .unwrap();
-    }
-
-    let answer = life.input(|core, at| {
-        core.governance()
-            .change_owners(at, OwnerChange::Init { owners: founders() })
-    });
-    let nodes = (1..=NODES).map(|number| node(number).node_id).collect();
-    assert_eq!(
-        refusal(answer),
-        Some(OwnershipCallRefusal::Unsupported {
-            validators_lacking_support: nodes
-        })
-    );
 }

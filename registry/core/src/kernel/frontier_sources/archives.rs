@@ -22,8 +22,7 @@ const ARCHIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The archivers' last reports, and the operator's request to disown an archived timeline.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BackupArchiveReports {
-    /// The last report about each archive, by the hash of its location. An archiver of release 0.5
-    /// reports no location.
+    /// The last report about each archive, by the hash of its location. A report need not name one.
     ends_by_location_hash: BTreeMap<Option<Hash>, BackupArchiveEnd>,
     /// Whether this registry runs an archiver for a chain that already exists.
     expects_archiver_report: bool,

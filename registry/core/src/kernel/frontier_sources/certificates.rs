@@ -3,7 +3,7 @@
 //! A node on an old copy of its disk can verify only a certificate of its own epoch. So besides the
 //! highest certificate of the chain, the registry keeps the last one of every ended epoch, the
 //! epoch's *end*. A heartbeat rarely happens to carry exactly that certificate, so the registry
-//! asks the nodes for it. That also fills in the ends that a store of an earlier release lacks.
+//! asks the nodes for it. That also fills in the ends that an old or restored store lacks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -92,25 +92,6 @@ impl EpochCertificates {
         highest_if_in_epoch
             .chain(epoch_end)
             .max_by_key(|certificate| certificate.height)
-    }
-
-    /// Returns the newest certificate of the current timeline that contains a precommit by `key`.
-    /// That is the only kind of proof that a node of release 0.5 checks.
-    pub(crate) fn signed_by(
-        &self,
-        chain: &TrackedChain,
-        key: &PublicKey,
-    ) -> Option<&CommitCertificate> {
-        let ends_newest_first = self
-            .epoch_end_certificates
-            .range(chain.timeline()..)
-            .rev()
-            .map(|(_, end)| &end.certificate);
-
-        self.highest(chain)
-            .into_iter()
-            .chain(ends_newest_first)
-            .find(|certificate| certificate.precommit_of(key).is_some())
     }
 
     /// Returns the epochs whose last certificate a node in `node_epoch` should send, newest first.

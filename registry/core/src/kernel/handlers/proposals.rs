@@ -8,11 +8,8 @@
 //! and a change of parameters replaces another change of parameters.
 
 use axolotl_common::{
-    Epoch, ForkChange, OldestRelease, ParamsChange, SignedRecord,
-    params::{ParamsFault, ParamsRequest},
-    proposal::ProposedChange,
-    registry_api::OwnerChange,
-    sim_assert,
+    Epoch, ForkChange, ParamsChange, SignedRecord, params::ParamsRequest, proposal::ProposedChange,
+    registry_api::OwnerChange, sim_assert,
 };
 
 use crate::{
@@ -221,32 +218,10 @@ impl GovernanceProposalHandler<'_> {
     ) -> Result<ClusterEvent, CallRefusal> {
         let chain = self.chain_ready_for_proposal()?;
 
-        // Release 0.6 cannot read a record that sets `oldest_allowed_release`. So a request for 0.6 becomes
-        // a record that enables short signatures, which also rules out a rollback to 0.5.
-        let values = &mut request.new_values;
-        if let Some(OldestRelease::V0_6) = values.oldest_allowed_release {
-            let has_compact_genesis = chain.genesis_document.axolotl().uses_compact_storage;
-            let required = chain.params.newest().required_release();
-            if let Some(release) = required.or(has_compact_genesis.then_some(OldestRelease::V0_6)) {
-                let fault = ParamsFault::OldestReleaseNotHigher(release);
-                return Err(CallRefusal::ParamsRefused { fault });
-            }
-            values.oldest_allowed_release = None;
-            values.enables_short_form_signing = true;
-        }
-
-        // If owners or offline keys govern the chain, convert the older field
-        // `permissions_administrator` into `administrators` where the validators support that
-        // field. An administrator that is set through the older field could never be replaced, and
-        // could not replace an existing administrator.
-        let do_validators_support_charter =
-            rule_changes::outdated_validators(self.state, chain, |versions| {
-                !versions.supports_owners_charter
-            })
-            .is_empty();
-        if chain.is_governed()
-            && (do_validators_support_charter || chain.params.newest().requires_account_roles)
-        {
+        // If owners or offline keys govern the chain, convert `permissions_administrator`, which the
+        // command line of 0.7 sends, into `administrators`. An administrator that is set through the
+        // former could never be replaced, and could not replace an existing administrator.
+        if chain.is_governed() {
             request.new_values.administrator_changes = request.new_values.administrator_changes();
         }
 

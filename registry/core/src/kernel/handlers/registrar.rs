@@ -2,7 +2,7 @@
 //! registered.
 
 use axolotl_common::{
-    NodeId, OldestRelease, PublicKey,
+    NodeId, PublicKey,
     genesis::GenesisError,
     membership::MAX_MEMBERS,
     registry_api::{
@@ -279,16 +279,6 @@ impl Registrar<'_> {
             k => format!("{welcome}; waiting for {k} more nodes"),
         };
 
-        // A node of release 0.5 sends no epoch, and checks only certificates that contain its own
-        // vote. So prefer such a certificate to the highest one.
-        let certificate_signed_by_node = match chain {
-            Some(chain) if request.next_block_epoch.is_none() => {
-                state.epoch_certificates.signed_by(chain, key)
-            }
-            _ => None,
-        };
-        let certificate = certificate_signed_by_node.or(state.highest_certificate());
-
         let proofs = request
             .next_block_epoch
             .map(|epoch| frontier::proofs_for(state, key, epoch))
@@ -311,7 +301,7 @@ impl Registrar<'_> {
         Ok(RegisterResponse {
             node_id: label.clone(),
             role: candidates::role(state, &node.record, self.out.input_time.monotonic_now),
-            highest_certificate: certificate.cloned().map(Box::new),
+            highest_certificate: state.highest_certificate().cloned().map(Box::new),
             frontier_proofs: proofs,
             order_not_to_vote: hold,
             is_registry_reading_backup: state
@@ -340,23 +330,9 @@ impl Registrar<'_> {
             return Ok(());
         };
 
-        // A validator refuses a genesis with a field that its release does not know. Compact storage
-        // and short signatures both came with release 0.6.
-        let all_validators_support = |release: OldestRelease| {
-            validators.iter().all(|member| {
-                let node = self.state.nodes.by_key(&member.public_key);
-                node.is_some_and(|node| node.record.supported_versions.is_at_least(release))
-            })
-        };
         let mut template = self.settings.genesis_template.clone();
-        if all_validators_support(OldestRelease::V0_6) {
-            template = template.preferring_compact_storage();
-            if self.settings.genesis_prefers_short_signatures() {
-                template = template.preferring_short_signatures();
-            }
-        }
-        if all_validators_support(OldestRelease::NEWEST) {
-            template = template.preferring_newest_release();
+        if self.settings.genesis_prefers_short_signatures() {
+            template = template.preferring_short_signatures();
         }
 
         let authority = &self.settings.authority_signer;

@@ -6,6 +6,7 @@
 //! | key | label | answer |
 //! |---|---|---|
 //! | barred | any | refused |
+//! | of a release that is too old, and never had a seat | any | refused |
 //! | known, but removed or no longer endorsed | any | needs a token or an endorsement again, and room for a stranger, unless it is approved |
 //! | known, same volume, incarnation not lower | any | admitted under its own label |
 //! | known, other volume or lower incarnation | any | refused |
@@ -26,7 +27,7 @@
 use std::time::Duration;
 
 use axolotl_common::{
-    NodeId, PublicKey,
+    NodeId, OldestRelease, PublicKey,
     registry_api::{NodeState, RegisterRequest, Role},
     sim_assert,
 };
@@ -68,7 +69,6 @@ pub(crate) struct AcceptedRegistration {
 pub(crate) struct RegistrationCaller {
     /// The key that signed the request.
     pub key: PublicKey,
-    /// The request counter.
     pub request_counter: u64,
     /// What the caller's token allows.
     pub token_rights: Option<AdmissionTokenRights>,
@@ -94,6 +94,7 @@ pub(crate) fn register(
     if access::is_barred(state, &caller.key) {
         return Err(CallRefusal::Barred);
     }
+    check_release(state, &caller.key, request)?;
 
     let old_record = state.nodes.by_key(&caller.key).map(|node| &node.record);
     let mut record = unlabelled_record(caller, request, old_record);
@@ -286,6 +287,22 @@ fn check_chain(state: &KernelState, request: &RegisterRequest) -> Result<(), Cal
         }),
         _ => Ok(()),
     }
+}
+
+/// Checks that the node's release is not too old, unless its key has or had a seat. A refused
+/// validator gets no proofs and no order to hold, and so may vote from a reverted disk.
+fn check_release(
+    state: &KernelState,
+    key: &PublicKey,
+    request: &RegisterRequest,
+) -> Result<(), CallRefusal> {
+    if request.supported_versions.is_too_old() && !state.membership.has_or_had_seat(key) {
+        return Err(CallRefusal::ReleaseTooOld {
+            release: request.software_version.clone(),
+            oldest_supported: OldestRelease::OLDEST_SUPPORTED,
+        });
+    }
+    Ok(())
 }
 
 /// Checks that only one node asks to be the first validator of the genesis. Once the genesis is

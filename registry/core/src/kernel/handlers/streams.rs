@@ -110,7 +110,7 @@ impl SentDirectives {
         }
 
         let keys = discovery::barred_keys(state);
-        if versions.supports_owners_charter && self.barred_keys.as_ref() != Some(&keys) {
+        if self.barred_keys.as_ref() != Some(&keys) {
             self.barred_keys = Some(keys.clone());
             directives.push(Directive::Bar { keys });
         }
@@ -144,12 +144,7 @@ fn can_send_record(signed: &SignedRecord, versions: &SupportedVersions) -> bool 
         RecordKind::Params(change) => versions.newest_params_version >= change.version(),
         _ => true,
     };
-    let supports_ownership = signed
-        .record
-        .ownership
-        .as_deref()
-        .is_none_or(|ownership| versions.supports_ownership(ownership));
-    supports_kind && supports_ownership && !signed.authority_signature.is_missing()
+    supports_kind && !signed.authority_signature.is_missing()
 }
 
 /// Returns the records that changed the owners after `epoch`, oldest first, as many as fit into one

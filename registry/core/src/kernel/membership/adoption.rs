@@ -24,7 +24,6 @@ pub struct SurvivingChain {
     pub chain: ChainRef,
     /// The key with which the registry will sign.
     pub authority_key: PublicKey,
-    /// The genesis.
     pub genesis: StoredGenesis,
     /// Records since the genesis. The last one is in force, and only its predecessors are stored.
     pub records: Vec<SignedRecord>,

@@ -50,7 +50,7 @@ pub const RECORD_TIMEOUT: Now = Now::from_secs(3);
 /// Replaces [`RECORD_TIMEOUT`] once replaced records have used half of the numbers that may lie
 /// between two epochs ([`MAX_EPOCH_STEP`]). The other half then lasts for days, in which an
 /// operator can find out why the validators do not agree.
-pub const SLOW_RECORD_TIMEOUT: Now = Now::from_secs(600);
+pub const SLOW_RECORD_TIMEOUT: Now = Now::from_mins(10);
 /// A record is given up only when the chain is this many blocks beyond its expiry, because a node
 /// does not read the height and the epoch of its heartbeat at the same instant.
 const EXPIRY_SLACK_BLOCKS: u64 = 5;
@@ -60,7 +60,6 @@ const EXPIRY_SLACK_S: u64 = 10;
 /// The chain, once its genesis is formed.
 #[derive(Clone, Debug)]
 pub struct TrackedChain {
-    /// Genesis document.
     pub genesis_document: GenesisDocument,
     /// The keys that may sign its records.
     authorities: GenesisAuthorities,
@@ -131,7 +130,6 @@ pub struct NodeChainReport {
     pub key: PublicKey,
     /// Height of its head.
     pub height: Height,
-    /// Timestamp of its head.
     pub head_timestamp: Option<u64>,
     /// The epoch that governs the next block.
     pub epoch: Epoch,

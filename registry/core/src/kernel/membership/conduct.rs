@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// Shortest time between two swaps.
-pub const SWAP_INTERVAL: Duration = Duration::from_secs(600);
+pub const SWAP_INTERVAL: Duration = Duration::from_mins(10);
 
 /// What validators have reported about one another.
 #[derive(Clone, Debug)]

@@ -130,8 +130,8 @@ impl<'a> TrackedGovernanceProposal<'a> {
             return true;
         }
 
-        // A proposal without a charter (the owners' rules of governance) may come from an older
-        // release, which never proposed a void change again. So do not repeat it.
+        // A proposal without a charter (the owners' rules of governance) may have been
+        // voided long before the store was upgraded. So do not repeat it.
         let record = &self.signed_record.record;
         if record.charter().is_none() && record.motion().is_none() {
             return false;
@@ -146,7 +146,7 @@ impl<'a> TrackedGovernanceProposal<'a> {
                 .map(ProposedChange::from)
     }
 
-    /// Returns whether `successor` is a withdrawal in the form of releases without charters: a
+    /// Returns whether `successor` is a withdrawal in the form of owners without a charter: a
     /// planned record that changes neither members nor owners.
     fn is_withdrawn_by(&self, successor: &EpochRecord) -> bool {
         self.signed_record.record.ownership.is_some()

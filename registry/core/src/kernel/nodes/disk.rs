@@ -21,7 +21,7 @@ use axolotl_common::registry_api::{CatchUpProgress, Heartbeat, NodeResourceUsage
 use crate::{Now, types::disks::DiskGrowth};
 
 /// One day.
-pub(crate) const DAY: Duration = Duration::from_secs(86_400);
+pub(crate) const DAY: Duration = Duration::from_hours(24);
 /// The number of samples in a full window.
 const MAX_SAMPLES: u32 = 72;
 /// The number of samples that a forecast needs: half an hour with the default window.

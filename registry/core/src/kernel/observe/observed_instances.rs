@@ -21,7 +21,7 @@ use crate::{
 
 /// An instance without a seat that cannot run is removed after this time. Its settings may be
 /// outdated, so that a new instance would run.
-const BLOCKED_TIMEOUT: Duration = Duration::from_secs(300);
+const BLOCKED_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Returns the instance of a managed node as the planner sees it.
 pub(crate) fn observe_instance(

@@ -13,7 +13,7 @@ use axolotl_common::{
     registry_api::OwnerChange,
 };
 
-use super::{access, rule_changes::outdated_validators};
+use super::access;
 use crate::{
     kernel::{
         membership::{chain::TrackedChain, proposals::TrackedGovernanceProposal},
@@ -130,24 +130,14 @@ pub(crate) struct ProposedValidatorsBuilder<'a> {
 }
 
 impl ProposedValidatorsBuilder<'_> {
-    /// Returns the roster that gives a running chain its first owners. It has a charter if the
-    /// releases of all validators support one.
+    /// Returns the roster that gives a running chain its first owners, and their charter.
     pub(crate) fn with_first_owners(
         &self,
         founders: &[FoundingOwner],
     ) -> Result<(Vec<Member>, Ownership), OwnershipCallRefusal> {
-        let nodes =
-            outdated_validators(self.state, self.chain, |versions| !versions.supports_owners);
-        if !nodes.is_empty() {
-            return Err(OwnershipCallRefusal::Unsupported {
-                validators_lacking_support: nodes,
-            });
-        }
-
         let members = self.chain.validators_in_force.members();
-        let supports_charter = self.check_charter_support().is_ok();
         let ownership = Ownership {
-            charter: supports_charter.then(OwnersCharter::default),
+            charter: Some(OwnersCharter::default()),
             ..FoundingOwner::ownership(founders, members)?
         };
         Ok((members.to_vec(), ownership))
@@ -189,11 +179,6 @@ impl ProposedValidatorsBuilder<'_> {
         shares: &[OwnerSeatShare],
         fault_model: Option<FaultModel>,
     ) -> Result<(Vec<Member>, Ownership), CallRefusal> {
-        let introduces_charter = old.charter.is_none() && fault_model.is_some();
-        if introduces_charter {
-            self.check_charter_support()?;
-        }
-
         // The limits apply only if the number of seats changes.
         let seats = self.seats_for_shares(old, shares);
         let seat_count = seats.len();
@@ -261,20 +246,6 @@ impl ProposedValidatorsBuilder<'_> {
             resize_to_share(&mut seats, share);
         }
         seats
-    }
-
-    /// Checks that the releases of all validators support charters.
-    fn check_charter_support(&self) -> Result<(), OwnershipCallRefusal> {
-        let nodes = outdated_validators(self.state, self.chain, |versions| {
-            !versions.supports_owners_charter
-        });
-        if nodes.is_empty() {
-            Ok(())
-        } else {
-            Err(OwnershipCallRefusal::Unsupported {
-                validators_lacking_support: nodes,
-            })
-        }
     }
 
     /// Returns the owner of a share. An owner key that is already in use keeps its revocations.

@@ -71,11 +71,11 @@ fn check_params(
     now: Now,
 ) -> Result<(), CallRefusal> {
     let head = state.head(now);
-    check_releases_support(state, chain, change, now)?;
 
     if let Some(request) = change.request() {
+        check_releases_support(state, chain, change, now)?;
         if let Some(height) = request.activation_height {
-            check_params_height(state, chain, height, head)?;
+            check_params_height(height, head)?;
         }
 
         // The operator alone must not replace the administrators. That needs the approval of owners
@@ -130,14 +130,7 @@ fn check_releases_support(
         }
     }
 
-    // Refuse new values if any of these nodes is too old. Refuse a withdrawal only if the chain has
-    // no parameter records and no owners: the proposal to withdraw must then be a fork, but the
-    // withdrawal is a parameter record, a kind that old validators may not know.
-    let withdraws_fork = *change == ParamsChange::Withdraw
-        && state.params_version(chain) == 0
-        && chain.ownerships().next().is_none();
-    let needs_support = withdraws_fork || change.request().is_some();
-    if needs_support && !nodes.is_empty() {
+    if !nodes.is_empty() {
         return Err(CallRefusal::ParamsUnknown {
             validators_lacking_support: nodes,
         });
@@ -146,31 +139,9 @@ fn check_releases_support(
 }
 
 /// Checks that new parameters do not take effect too soon.
-fn check_params_height(
-    state: &KernelState,
-    chain: &TrackedChain,
-    height: Height,
-    head: Height,
-) -> Result<(), CallRefusal> {
+fn check_params_height(height: Height, head: Height) -> Result<(), CallRefusal> {
     let earliest = earliest_activation(head);
     if height < earliest {
-        return Err(CallRefusal::ParamsTooSoon {
-            requested_height: height,
-            earliest,
-        });
-    }
-
-    // The new record expires at `height`, and must not expire before the waiting record that it
-    // replaces. Otherwise validators of an older release (one without `supports_charter`) would go
-    // back to the replaced record.
-    let replaced_expiry = chain
-        .waiting_params()
-        .and_then(|(record, _)| record.expiry_height);
-    if let Some(earliest) = replaced_expiry
-        && height < earliest
-        && !outdated_validators(state, chain, |versions| !versions.supports_owners_charter)
-            .is_empty()
-    {
         return Err(CallRefusal::ParamsTooSoon {
             requested_height: height,
             earliest,
@@ -180,7 +151,7 @@ fn check_params_height(
 }
 
 /// Returns the validators whose release is too old, or unknown because they have not registered.
-pub(crate) fn outdated_validators(
+fn outdated_validators(
     state: &KernelState,
     chain: &TrackedChain,
     is_too_old: impl Fn(&SupportedVersions) -> bool,

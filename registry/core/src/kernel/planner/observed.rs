@@ -79,7 +79,6 @@ impl ValidatorCondition {
 pub struct Seat {
     /// The member as the record names it.
     pub member: Member,
-    /// Number of the node.
     pub node_number: u64,
     /// Zone of the node, if it is known.
     pub zone: Option<Zone>,
@@ -122,7 +121,6 @@ pub enum CandidateStage {
 pub struct Candidate {
     /// Label of the node.
     pub label: NodeId,
-    /// Number of the node.
     pub node_number: u64,
     /// The node as a record would name it; `None` before it registered.
     pub member: Option<Member>,
@@ -172,7 +170,6 @@ pub struct ObservedInstance {
     pub hung_since: Option<Now>,
     /// Label of the instance.
     pub label: NodeId,
-    /// Number of the node.
     pub node_number: u64,
     /// Who created the instance.
     pub created_by: InstanceOrigin,

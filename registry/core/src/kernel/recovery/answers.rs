@@ -70,10 +70,7 @@ pub enum RecoveryAnswerFault {
     Statement(#[from] SealStatementError),
     /// The reported record is not signed by an authority of this chain.
     #[error("record {record_epoch} is not signed by this authority")]
-    UnknownAuthority {
-        /// Epoch of the record.
-        record_epoch: Epoch,
-    },
+    UnknownAuthority { record_epoch: Epoch },
 }
 
 impl RecoveryAnswerFault {

@@ -100,7 +100,6 @@ pub struct KnownEpochs<'a> {
     pub validator_sets: &'a ValidatorSets,
     /// Height and hash of every block that a recovery or forced record in the store made final.
     pub blocks_finalized_by_recovery: &'a BTreeSet<(Height, Hash)>,
-    /// The epoch in force.
     pub epoch_in_force: Epoch,
     /// The newest planned record that is signed and not in force.
     pub newest_pending_planned_epoch: Option<Epoch>,

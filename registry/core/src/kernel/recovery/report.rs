@@ -20,7 +20,6 @@ use crate::types::{
 /// A node's reason for not carrying out a directive.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct NodeObjection {
-    /// Label of the node.
     pub node: NodeId,
     /// The node's reason.
     #[serde(rename = "why")]

@@ -6,8 +6,8 @@ use std::{collections::BTreeMap, fmt};
 use axolotl_common::{
     Height, NodeId, Zone,
     registry_api::{
-        ChainHalt, CodedNotice, HealthCondition, MaintenancePhase, NodeState, NodeStatus, Notice,
-        Role, SpareStatus, StatusCheckStrictness, StatusResponse, UpgradePhase, VotingFaultCode,
+        ChainHalt, CodedNotice, HealthCondition, NodeState, NodeStatus, Notice, Role, SpareStatus,
+        StatusResponse, UpgradePhase, VotingFaultCode,
     },
 };
 use serde::Serialize;
@@ -54,27 +54,16 @@ pub enum ChainFault {
         target: usize,
     },
     /// A zone is reserved for maintenance.
-    Maintenance {
-        /// The zone.
-        zone: Zone,
-    },
+    Maintenance { zone: Zone },
     /// Healing is off, or waits for a person.
-    HealingBlocked {
-        /// The cause.
-        why: Notice,
-    },
+    HealingBlocked { why: Notice },
     /// An upgrade can neither continue nor roll back.
     UpgradeHalted {
         /// The node and its fault.
         why: Notice,
     },
     /// All nodes of a zone have failed.
-    ZoneFailed {
-        /// The zone.
-        zone: Zone,
-        /// Its nodes.
-        nodes: Vec<NodeId>,
-    },
+    ZoneFailed { zone: Zone, nodes: Vec<NodeId> },
     /// A node has failed.
     NodeFailed(NodeFaultDetail),
     /// A node's peers reach it, but its heartbeats do not reach the registry.
@@ -86,10 +75,7 @@ pub enum ChainFault {
     /// A validator has signed conflicting messages.
     Equivocating(NodeFaultDetail),
     /// A replica cannot use etcd.
-    StoreUnavailable {
-        /// The error.
-        cause: String,
-    },
+    StoreUnavailable { cause: String },
     /// A command finds the gateway unready.
     Gateway {
         /// The gateway's state, as the command found it.
@@ -255,14 +241,9 @@ pub(super) fn of_chain(status: &StatusResponse) -> Vec<HealthCondition> {
     conditions.extend(of_seats(status));
     conditions.extend(of_spares(status));
     conditions.extend(status.zone_maintenance.iter().map(|reservation| {
-        let mut condition = raise(&ChainFault::Maintenance {
+        raise(&ChainFault::Maintenance {
             zone: reservation.zone.clone(),
-        });
-        // Programs written for earlier releases look for this code in `failed_checks`.
-        if reservation.phase == MaintenancePhase::Expired {
-            condition.fails_status_check_from = Some(StatusCheckStrictness::Check);
-        }
-        condition
+        })
     }));
     conditions
 }

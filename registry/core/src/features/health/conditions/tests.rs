@@ -6,26 +6,26 @@ use serde_json::json;
 
 use super::*;
 
-/// Returns what a registry of release 0.5 reports of four validators and four other healthy nodes.
+/// Returns the status of four validators and four other healthy nodes.
 fn status() -> StatusResponse {
     let node = |number: u64| {
         let node = json!({
             "id": NodeId::numbered(number), "address": "", "port": 1, "is_leader": false, "is_healthy": true, "last_seen": "",
             "height": 9, "tx_pool_size": 0, "peer_id": "", "addresses": [], "http_url": "", "rpc_url": "", "approved": true,
             "role": if number <= 4 { Role::Validator } else { Role::Standby }, "state": "healthy", "voting": number <= 4,
-            "peers": 7, "incarnation": 1, "version": "0.5.0", "managed": false,
+            "peers": 7, "incarnation": 1, "version": "0.7.0", "managed": false,
         });
         (NodeId::numbered(number), node)
     };
     serde_json::from_value(json!({
         "total_nodes": 8, "healthy_nodes": 8, "min_nodes": 2, "max_nodes": 10, "target_nodes": 4, "consensus_possible": true,
         "scale_threshold": 2, "quorum": 3, "epoch": 0, "height": 9, "registration": "token", "chain_id": 7, "warnings": [],
-        "plan": [], "decisions": [], "nodes": BTreeMap::from_iter((1..=8).map(node)),
+        "conditions": [], "plan": [], "decisions": [], "nodes": BTreeMap::from_iter((1..=8).map(node)),
     })).unwrap()
 }
 
 fn failed(status: &StatusResponse, check: StatusCheckStrictness) -> Vec<String> {
-    of(status)
+    evaluate(status)
         .into_iter()
         .filter(|one| one.fails(check))
         .map(|one| one.code)
@@ -34,7 +34,7 @@ fn failed(status: &StatusResponse, check: StatusCheckStrictness) -> Vec<String> 
 
 #[test]
 fn a_healthy_chain_reports_no_health_problem() {
-    assert_eq!(of(&status()), []);
+    assert_eq!(evaluate(&status()), []);
 }
 
 #[test]
@@ -74,18 +74,18 @@ fn a_halted_upgrade_alerts() {
         failed(&status, StatusCheckStrictness::Strict),
         ["upgrade_halted"]
     );
-    assert_eq!(of(&status)[0].severity, Severity::Warning);
+    assert_eq!(evaluate(&status)[0].severity, Severity::Warning);
 }
 
 #[test]
 fn blocked_healing_is_only_informational_if_its_cause_already_raises_a_warning() {
     let mut status = status();
     status.healing_readiness.healing_blocked_by = vec![(&RegistryFenceReason::CutOff).into()];
-    assert_eq!(of(&status)[0].severity, Severity::Critical);
+    assert_eq!(evaluate(&status)[0].severity, Severity::Critical);
     status.warnings = status.healing_readiness.healing_blocked_by.clone();
     assert_eq!(
         failed(&status, StatusCheckStrictness::Check),
         ["cut_off", "healing_blocked"]
     );
-    assert_eq!(of(&status)[1].severity, Severity::Info);
+    assert_eq!(evaluate(&status)[1].severity, Severity::Info);
 }

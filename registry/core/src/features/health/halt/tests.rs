@@ -54,7 +54,6 @@ fn is_disk_full(status: &StatusResponse) -> bool {
     status
         .health_conditions
         .iter()
-        .flatten()
         .any(|one| one.code == "disk_nearly_full")
 }
 
@@ -63,7 +62,7 @@ fn a_validator_that_crashes_on_a_full_disk_is_not_called_partitioned() {
     on_halting_site(&[1, 2, 3, 4], |site| {
         report(site, 2, "resources", resources(0));
         site.pass(5);
-        // Each start lives for one heartbeat, which has no resources in release 0.5.
+        // Each start lives for one heartbeat, and has not measured its resources by then.
         report(site, 2, "resources", Value::Null);
         let status = after_a_minute(site);
         assert!(

@@ -67,9 +67,11 @@ fn a_departing_node_runs_until_a_validator_has_copied_its_transaction_pool() {
             .operator_removed_nodes
             .is_empty()
     };
-    assert!(is_stopped(&state), "earlier releases copy no pool");
+    for i in 1..=5 {
+        report(&mut state, i).txpools_copied_up_to_epoch = Epoch(0);
+    }
     for (i, epoch, expected) in [(1, 0, false), (5, 1, false), (2, 1, true)] {
-        report(&mut state, i).txpools_copied_up_to_epoch = Some(Epoch(epoch));
+        report(&mut state, i).txpools_copied_up_to_epoch = Epoch(epoch);
         assert_eq!(is_stopped(&state), expected, "node{i}");
     }
 }
@@ -81,19 +83,18 @@ fn a_departing_node_causes_a_warning_only_if_no_other_node_holds_its_historical_
         oldest_readable_state_height: Height(oldest),
     };
     for (own, fourth, expected) in [
-        ((0, 0), Some((0, 0)), None),
-        ((0, 3_000), Some((0, 4_000)), None),
-        ((0, 0), None, None),
-        ((8_500, 8_500), Some((0, 0)), None),
-        ((0, 0), Some((50, 50)), Some([0, 49])),
-        ((0, 0), Some((0, 5_000)), Some([0, 4_999])),
+        ((0, 0), (0, 0), None),
+        ((0, 3_000), (0, 4_000), None),
+        ((8_500, 8_500), (0, 0), None),
+        ((0, 0), (50, 50), Some([0, 49])),
+        ((0, 0), (0, 5_000), Some([0, 4_999])),
     ] {
         let mut state = draining();
         for i in 1..=3 {
-            report(&mut state, i).state_history = Some(held((8_000, 8_000)));
+            report(&mut state, i).state_history = held((8_000, 8_000));
         }
-        report(&mut state, 4).state_history = fourth.map(held);
-        report(&mut state, 5).state_history = Some(held(own));
+        report(&mut state, 4).state_history = held(fourth);
+        report(&mut state, 5).state_history = held(own);
         let found = unique_state(
             &state.kernel,
             &NodeId::numbered(5),

@@ -44,7 +44,7 @@ impl Network {
     pub(super) fn replaced() -> Self {
         let mut network = Self::new(0);
         for beat in &mut network.beats {
-            (beat.oldest_held_block, beat.configured_oldest_block) = (Height(61), Some(Height(1)));
+            (beat.oldest_held_block, beat.configured_oldest_block) = (Height(61), Height(1));
             beat.block_retention = Some(BlockRetentionReport::default());
         }
         network.round(&ALL);
@@ -183,7 +183,8 @@ fn blocks_count_as_missing_unless_a_trusted_node_holds_them_intact() {
 fn a_damage_report_or_configured_pruning_causes_no_missing_history_warning() {
     let mut network = Network::replaced();
     for beat in &mut network.beats {
-        (beat.block_retention, beat.configured_oldest_block) = (None, Some(Height(61)));
+        (beat.block_retention, beat.configured_oldest_block) = (None, Height(61));
+        beat.damaged_block_ranges = blocks(80, 80);
         beat.block_damage = Some(BlockDamageReport {
             lowest_unrepaired_block: Some(Height(80)),
         });
@@ -191,7 +192,7 @@ fn a_damage_report_or_configured_pruning_causes_no_missing_history_warning() {
     network.round(&ALL);
     network.wait(600);
     assert_eq!(network.copies(), []);
-    network.beats[0].configured_oldest_block = Some(Height(41));
+    network.beats[0].configured_oldest_block = Height(41);
     network.wait(10);
     assert_eq!(network.copies(), [missing(blocks(41, 60), &[])]);
 }

@@ -43,7 +43,7 @@ impl Network {
         beat.block_retention = None;
         beat.height = Height(head);
         beat.oldest_held_block = Height(head.saturating_sub(kept).max(1));
-        beat.configured_oldest_block = Some(beat.oldest_held_block);
+        beat.configured_oldest_block = beat.oldest_held_block;
     }
 
     /// Lets the validators report this head.

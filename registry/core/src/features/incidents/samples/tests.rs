@@ -62,10 +62,10 @@ fn rates_are_the_median_of_the_validators_and_ignore_restarts() {
     for sample in 1..=3 {
         for beat in &mut beats {
             beat.height.0 = 25 * sample;
-            beat.commit_stats = Some(CommitReport {
+            beat.commit_stats = CommitReport {
                 committed_transactions: 5_000 * sample,
                 longest_wait_for_block_ms: None,
-            });
+            };
             beat.node_start_count += u64::from(sample == 3);
         }
         beats[0].height.0 = 1_000_000 * sample;

@@ -58,8 +58,6 @@ pub(super) struct Network {
     core: RegistryCore,
     stored: StoreContents,
     n: u64,
-    /// The newest version of parameter records that the first release supports.
-    first_params_version: u32,
     clock: Now,
     /// When the registry was started.
     started: Now,
@@ -125,18 +123,11 @@ fn settle<T>(stored: &mut StoreContents, outcome: InputOutcome<T>) -> T {
 impl Network {
     /// Starts `n` nodes, and waits until all of them vote.
     pub(super) fn new(n: u64) -> Self {
-        Self::with_params_version(n, PARAMS_VERSION)
-    }
-
-    /// Like [`Self::new`], with a first release that supports parameter records up to a version.
-    /// The releases "good" and "converts" support one more.
-    pub(super) fn with_params_version(n: u64, first_params_version: u32) -> Self {
         let mut stored = StoreContents::default();
         let mut network = Self {
             core: open(&mut stored, n, 1),
             stored,
             n,
-            first_params_version,
             clock: Now::ZERO,
             started: Now::ZERO,
             counter: 0,
@@ -188,6 +179,17 @@ impl Network {
         let found: Vec<ListedInstance> = found.collect();
         let doubles = self.input(|core, at| core.runtime().observe_instances(at, found, true));
         assert_eq!(doubles.unwrap(), []);
+    }
+
+    /// Restarts the registry beside running nodes whose release knows no parameter records.
+    pub(super) fn restart_registry_beside_old_nodes(&mut self) {
+        for record in self.stored.nodes.values_mut() {
+            record.supported_versions.newest_params_version = 0;
+        }
+        self.restart_registry();
+        for _ in 0..40 {
+            self.pass();
+        }
     }
 
     /// Starts the registry again on its store.
@@ -305,13 +307,6 @@ impl Network {
         answer.map(|answer| answer.code)
     }
 
-    pub(super) fn fix_base_fee(&mut self) -> Result<String, CallError> {
-        let request =
-            serde_json::from_str(r#"{ "values": { "max_base_fee_multiple": 1 } }"#).unwrap();
-        self.input(|core, at| core.governance().set_params(at, request))
-            .map(|answer| answer.code)
-    }
-
     /// Whether the releases of all nodes know the next fork.
     pub(super) fn knows_next_fork(&self) -> bool {
         let mut nodes = self.core.state().nodes.all().values();
@@ -415,11 +410,9 @@ impl Network {
                     _ => Fork::OSAKA,
                 },
                 newest_params_version: match release {
-                    Some("good" | "converts") => self.first_params_version + 1,
-                    _ => self.first_params_version,
+                    Some("good" | "converts") => PARAMS_VERSION + 1,
+                    _ => PARAMS_VERSION,
                 },
-                // Charters came after the first version of parameter records.
-                supports_owners_charter: self.first_params_version > 0,
                 ..SupportedVersions::of_this_program(1)
             },
         };
@@ -464,12 +457,12 @@ impl Network {
             block_damage: None,
             recently_ended_halt: None,
             epoch_end_certificates: Vec::new(),
-            configured_oldest_block: None,
+            configured_oldest_block: Height(1),
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expires_unix_s: None,
             pending_governance_proposal: None,
-            txpools_copied_up_to_epoch: None,
-            state_history: None,
+            txpools_copied_up_to_epoch: crate::cluster::tests::EVERY_POOL_COPIED,
+            state_history: Default::default(),
             is_data_directory_lost: false,
             is_archive_node: false,
             params: None,
@@ -483,7 +476,7 @@ let found = serde_json::json!({ "cpu_percent": 0, "memory_bytes": 0, "disk_free_
 serde_json::from_value(found).unwrap()
 }),
             last_commit_age_ms: Some(0),
-            commit_stats: None,
+            commit_stats: Default::default(),
             is_voting: self.votes(node),
             unfit_to_vote_reason: None,
             sealed_epoch: None,
