@@ -24,7 +24,7 @@ use axolotl_tools::{
     logs::LogsArgs,
     nodes::NodesArgs,
     operate::{
-        self, VerbArgs, maintenance::MaintenanceCommand, params::ParamsArgs, recover::RecoverArgs,
+        self, maintenance::MaintenanceCommand, params::ParamsArgs, recover::RecoverArgs,
         scale::ScaleArgs, upgrade::UpgradeArgs,
     },
     owner::OwnerArgs,
@@ -115,10 +115,10 @@ For a chain or node on another machine, this prints the registry's events.")]
   axolotl scale 5
   axolotl scale --observers 2")]
     #[command(display_order = OPERATE)]
-    Scale(ScaleArgs<VerbArgs>),
+    Scale(ScaleArgs),
     /// Upgrade all nodes, one at a time, while the chain keeps running.
     #[command(after_help = "Examples:
-  axolotl upgrade /opt/axolotl-0.4/axolotl  # processes: a binary
+  axolotl upgrade /opt/axolotl-0.8/axolotl  # processes: a binary
   axolotl upgrade axolotl-node:0.8.0        # containers and pods: an image")]
     #[command(display_order = OPERATE)]
     Upgrade(Box<UpgradeArgs>),
@@ -289,11 +289,6 @@ impl Command {
 
         let sources = &settings.sources;
         match self {
-            Self::Up(args) if args.restarts() => block_on(tools::restore::from_snapshot::run(
-                *args,
-                settings,
-                settings::environment(),
-            )),
             Self::Up(args) => block_on(tools::up::run(*args, settings, settings::environment())),
             Self::Restore(args) => block_on(tools::restore::run(
                 *args,
@@ -376,7 +371,8 @@ pub(crate) fn command() -> clap::Command {
                 .map(|service| service.command().display_order(SERVICES)),
         )
         .mut_subcommand("registry", |registry| {
-            registry.subcommand(ServiceKind::Registry.command().display_order(0))
+            // This command is the entry point of the registry's image, so it answers `--version`.
+            with_version(registry).subcommand(ServiceKind::Registry.command().display_order(0))
         });
     help::with_grouped_commands(as_top_level(command))
 }
@@ -399,17 +395,21 @@ fn long_version(commit: Option<&str>) -> String {
     }
 }
 
-/// Adds what a top-level command needs: the version, a required subcommand and `--config`.
-fn as_top_level(command: clap::Command) -> clap::Command {
+fn with_version(command: clap::Command) -> clap::Command {
     // `scripts/release.sh` sets `SOURCE_COMMIT`. A build script that asked git for the commit would
     // relink the program after every commit.
     static LONG_VERSION: LazyLock<String> =
         LazyLock::new(|| long_version(option_env!("SOURCE_COMMIT")));
 
+    command
+        .version(env!("CARGO_PKG_VERSION"))
+        .long_version(LONG_VERSION.as_str())
+}
+
+/// Adds what a top-level command needs: the version, a required subcommand and `--config`.
+fn as_top_level(command: clap::Command) -> clap::Command {
     help::hide_env_values(
-        command
-            .version(env!("CARGO_PKG_VERSION"))
-            .long_version(LONG_VERSION.as_str())
+        with_version(command)
             .subcommand_required(true)
             .arg_required_else_help(true)
             .arg(config_flag()),

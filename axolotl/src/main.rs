@@ -1,7 +1,7 @@
 //! The one program of Axolotl: a node, the registry, and the user's tools.
 //!
 //! When it is started through a link named `axolotl-registry`, the program offers only the
-//! registry's commands. Images, scripts and service files start it that way.
+//! registry's commands.
 
 mod command;
 mod completions;
@@ -117,7 +117,7 @@ fn run() -> anyhow::Result<ExitCode> {
 
     if role == Role::Client {
         // A misspelt key for a port or URL would select another chain. This is only a warning,
-        // because earlier releases ignored unknown keys.
+        // because a client may read the file of a newer service.
         for unknown_key in settings.sources.unknown_keys() {
             output::note(&format!("warning: {unknown_key}"));
         }

@@ -54,6 +54,7 @@ use axolotl_service::{
     user_file,
 };
 use axolotl_settings::SettingSources;
+use axolotl_userfile::time::format_rfc3339_seconds;
 use clap::{Args, Subcommand, value_parser};
 use indicatif::DecimalBytes;
 use serde::Serialize;
@@ -76,7 +77,7 @@ use crate::{
 };
 
 /// A schedule repeats a failed backup after this time, unless its own interval is shorter.
-const RETRY_INTERVAL: Duration = Duration::from_secs(5 * 60);
+const RETRY_INTERVAL: Duration = Duration::from_mins(5);
 /// How long to wait for the headers of a response. The registry's own timeout is shorter.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// Lowest `--max-rate`: a server closes the connection of a much slower reader.
@@ -471,10 +472,9 @@ impl BackupJob {
         let height = new.base.height();
         let has_key = session.save_registry(line.current()).await?;
 
-        // Pack the older blocks, unless the base includes them, as it does when the nodes' release
-        // is too old for packs.
+        // The base has only the state, so pack the older blocks.
         let mut catalog = session.archive.merged_catalog()?;
-        let mut is_packing = new.contents.older_block_count == 0;
+        let mut is_packing = true;
         while is_packing {
             let step = Box::pin(packing::step(
                 &session,
@@ -539,7 +539,7 @@ impl BackupJob {
 
         loop {
             if !wait.is_zero() {
-                let due = axolotl_userfile::time::format_rfc3339_seconds(SystemTime::now() + wait);
+                let due = format_rfc3339_seconds(SystemTime::now() + wait);
                 output::note(&format!("Next backup at {due}"));
                 sleep(wait).await;
             }

@@ -68,8 +68,6 @@ pub async fn run(args: HealthArgs) -> anyhow::Result<ExitCode> {
         output::print_json(&json!({
             "url": url,
             "healthy": healthy,
-            // A deprecated alias of `healthy`.
-            "well": healthy,
             "status": status.map(|code| code.as_u16()),
             "detail": detail,
         }))?;

@@ -32,7 +32,7 @@ use tokio::{
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(30);
 /// A reader gives up when no node has requested a block for this long. That happens, for example,
 /// when a block above the reader's own blocks is lost.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 /// The pause before an offer is repeated: after a failure, and while a long read is under way.
 const OFFER_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -159,7 +159,7 @@ fn is_permanent_refusal(error: &anyhow::Error) -> bool {
 }
 
 /// Returns whether the registry answered "404 Not Found".
-pub(crate) fn is_not_found(error: &anyhow::Error) -> bool {
+fn is_not_found(error: &anyhow::Error) -> bool {
     error
         .downcast_ref::<RegistryRefusal>()
         .is_some_and(|refusal| refusal.code == StatusCode::NOT_FOUND)

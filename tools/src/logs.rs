@@ -27,7 +27,7 @@ use crate::{
 /// decision has arrived and the stream has been silent for this long.
 const BACKLOG_TIMEOUT: Duration = Duration::from_secs(1);
 /// A registry that is silent for this long counts as gone. It sends keep-alives far more often.
-const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
+const STREAM_TIMEOUT: Duration = Duration::from_mins(1);
 /// The longest accepted line of the event stream. An event takes a few hundred bytes.
 const MAX_LINE_BYTES: usize = 1 << 20;
 

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 
 use crate::{
     locate::{self, ChainArgs, ChainSearchPurpose, LocatedChain},
-    operate::{VerbArgs, nodes::NodesCommand},
+    operate::nodes::NodesCommand,
     status,
 };
 
@@ -30,7 +30,7 @@ use crate::{
 #[command(args_conflicts_with_subcommands = true)]
 pub struct NodesArgs {
     #[command(subcommand)]
-    command: Option<NodesCommand<VerbArgs>>,
+    command: Option<NodesCommand>,
     #[command(flatten)]
     chain: ChainArgs,
     #[command(flatten)]

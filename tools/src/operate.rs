@@ -1,8 +1,5 @@
 //! An operator's daily commands. Each asks the registry for a decision, and then polls the status
 //! until the decision is in force.
-//!
-//! The argument types are generic over the flags that name the chain, so that the older spellings
-//! under `axolotl registry` can share their declarations and requests.
 
 pub mod maintenance;
 pub mod nodes;

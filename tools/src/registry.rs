@@ -1,7 +1,6 @@
 //! `axolotl registry …`: the rarer commands about a registry, its store and its tokens.
 
 mod adopt;
-mod aliases;
 pub mod backup;
 pub mod flags;
 mod forks;
@@ -32,7 +31,6 @@ use serde_json::json;
 
 use self::{
     adopt::AdoptArgs,
-    aliases::Alias,
     backup::BackUpArgs,
     flags::{HealthArgs, OperatorArgs, TokenArgs},
     forks::ForksArgs,
@@ -53,7 +51,6 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 pub enum RegistryCommand {
     /// Liveness check of the registry on this machine; exits 0 if it is alive.
     Health {
-        /// The registry.
         #[command(flatten)]
         at: HealthArgs,
         /// Check readiness instead: whether it can start nodes and change the validator set.
@@ -62,9 +59,6 @@ pub enum RegistryCommand {
     },
     /// Print the admin token, which commands from other machines need.
     AdminToken(TokenArgs),
-    /// The older spellings of top-level commands.
-    #[command(flatten)]
-    Alias(Alias),
     /// Show the active Ethereum fork, or schedule the next one at a block height.
     #[command(after_help = "Examples:
   axolotl registry forks                             # active and scheduled forks
@@ -178,7 +172,6 @@ async fn execute(
 ) -> anyhow::Result<String> {
     use RegistryCommand as Command;
     match command {
-        Command::Alias(alias) => aliases::run(alias, sources).await,
         Command::Health { at, ready } => health(&at, ready).await.map(|()| String::new()),
         Command::Alerts(AlertsCommand::Test(args)) => alerts::test(args.read_required()?).await,
         Command::AdminToken(args) => admin_token(args, sources),

@@ -1,14 +1,13 @@
 //! `axolotl restore`: finds what survives of a chain, and brings the chain back with the procedure
 //! that loses the fewest blocks (decisions 58 and 76).
 //!
-//! Every restore runs the same [`pipeline`], which puts the data into a [`target`]. This module and
-//! [`from_snapshot`] turn their flags into the pipeline's arguments, and start the chain when the
-//! pipeline is done. The chain's *history*, its older blocks, is delivered after that start.
+//! Every restore runs the same [`pipeline`], which puts the data into a [`target`]. This module
+//! chooses the target from the flags, and starts the chain when the pipeline is done. The chain's
+//! *history*, its older blocks, is delivered after that start.
 
 mod backup;
 mod chain;
 mod claims;
-pub mod from_snapshot;
 mod history;
 mod new_site;
 mod pipeline;
@@ -79,8 +78,14 @@ pub struct RestoreArgs {
     /// Restart from this timeline of `axolotl backup list` [default: the latest].
     #[arg(id = "timeline", long = "timeline", value_name = "N")]
     restart_from_timeline: Option<TimelineSelector>,
-    /// The new epoch, which only `up --from-snapshot` lets the operator choose.
-    #[arg(skip)]
+    /// For a restart: number of the new epoch. If an earlier restart from this backup was lost too, name one above the last that it
+    /// reached [default: above every epoch that survives].
+    #[arg(
+        id = "epoch",
+        long = "epoch",
+        value_name = "N",
+        conflicts_with = "unpack"
+    )]
     new_epoch: Option<u64>,
     /// Restart the chain into the home, but start nothing: its data directories are for machines that you run by hand.
     #[arg(long, conflicts_with_all = ["unpack", "claims", "docker"])]
@@ -188,14 +193,21 @@ pub async fn run(
 
     let PreparedRestore {
         mut report,
-        recovery_to_request: decision,
-        old_blocks_to_deliver: history,
+        recovery_to_request,
+        old_blocks_to_deliver,
     } = Box::pin(pipeline::run(&args, &target, &mut settings, &environment)).await?;
 
     if !target.leaves_site_unchanged(&args) {
         match target {
             RestoreTarget::Site => {
-                let code = Box::pin(start(&args, settings, environment, decision, history)).await?;
+                let code = Box::pin(start(
+                    &args,
+                    settings,
+                    environment,
+                    recovery_to_request,
+                    old_blocks_to_deliver,
+                ))
+                .await?;
                 if code != ExitCode::SUCCESS {
                     return Ok(code);
                 }
@@ -205,16 +217,11 @@ pub async fn run(
             }
             _ => {}
         }
-        if let Some(report) = &mut report {
-            report.was_restore_carried_out = true;
-        }
+        report.was_restore_carried_out = true;
     }
 
     if args.output.json {
-        match report {
-            Some(report) => output::print_json(&report)?,
-            None => output::print_json(&serde_json::json!({ "restored": true }))?,
-        }
+        output::print_json(&report)?;
     } else if args.dry_run {
         output::note("Nothing was changed.");
     }

@@ -25,6 +25,7 @@ use axolotl_common::registry_api::{
 };
 use axolotl_registry_core::features::health::conditions::{self, ChainFault, QuorumMargin};
 use axolotl_settings::SettingSources;
+use axolotl_userfile::time::parse_rfc3339;
 use clap::Args;
 
 use self::gateway::GatewayStatus;
@@ -467,22 +468,15 @@ fn push_scheduled_changes(text: &mut String, status: &StatusResponse) {
         push_line(text, &format!("Next fork: {next}"));
     }
 
-    if let Some(params) = &status.params {
-        if let Some(next) = &params.scheduled_params {
-            let values = next.params.changes_from(&params.params_in_force);
-            let line = format!(
-                "Parameters from height {}: {values}",
-                next.activation_height
-            );
-            push_line(text, &line);
-        }
-
-        // A registry of an earlier release lists no proposals, so show its pending record instead.
-        if let Some(pending) = &params.pending_record
-            && status.governance_proposals.is_empty()
-        {
-            push_line(text, &format!("Parameter change: {pending}"));
-        }
+    if let Some(params) = &status.params
+        && let Some(next) = &params.scheduled_params
+    {
+        let values = next.params.changes_from(&params.params_in_force);
+        let line = format!(
+            "Parameters from height {}: {values}",
+            next.activation_height
+        );
+        push_line(text, &line);
     }
 
     for line in proposals::lines(&status.governance_proposals) {
@@ -550,9 +544,9 @@ fn push_retained_data(text: &mut String, status: &StatusResponse) {
 
 /// Returns the warnings that are also health conditions, and so call for action.
 pub(crate) fn warnings(status: &StatusResponse) -> impl Iterator<Item = &Notice> {
-    let conditions = conditions::of(status);
-    status.warnings.iter().filter(move |warning| {
-        conditions
+    status.warnings.iter().filter(|warning| {
+        status
+            .health_conditions
             .iter()
             .any(|condition| condition.notice() == **warning)
     })
@@ -752,7 +746,7 @@ fn state_name(state: NodeState) -> &'static str {
 /// Formats how long ago an RFC 3339 time was, in whole units.
 fn format_age(time: &str, now: SystemTime) -> String {
     // The registry reports 1970 for a node that it has never heard from.
-    let Some(time) = axolotl_userfile::time::parse_rfc3339(time)
+    let Some(time) = parse_rfc3339(time)
         .ok()
         .filter(|time| *time > SystemTime::UNIX_EPOCH)
     else {
@@ -792,12 +786,12 @@ mod tests {
             "target_nodes": 4, "consensus_possible": true, "scale_threshold": 2, "quorum": 3,
             "epoch": 0, "height": 128, "leader": "node2", "recovery": null,
             "registration": "token", "genesis_hash": null, "chain_id": 7777, "forming": null,
-            "warnings": [], "plan": [], "decisions": [], "nodes": {"node10": node(10, false), "node2": node(2, true)}});
+            "warnings": [], "conditions": [], "plan": [], "decisions": [], "nodes": {"node10": node(10, false), "node2": node(2, true)}});
         registry::read_status(value).unwrap()
     }
 
     fn now() -> SystemTime {
-        axolotl_userfile::time::parse_rfc3339("2026-01-01T00:02:05Z").unwrap()
+        parse_rfc3339("2026-01-01T00:02:05Z").unwrap()
     }
 
     #[test]
@@ -938,6 +932,7 @@ node10  -      -       -          -      -        -             -       -       
             let shown = json!({"zone": "a", "phase": phase, "until": "2026-01-01T01:00:00Z", "nodes": nodes});
             status.zone_maintenance = serde_json::from_value(shown).unwrap();
             status.is_consensus_possible = has_quorum;
+            status.health_conditions = conditions::evaluate(&status);
             let found = [StatusCheckStrictness::Check, StatusCheckStrictness::Strict]
                 .map(|check| readiness::faults(&status, None, check).len());
             assert_eq!(found, faults, "{phase} {nodes}");
@@ -955,6 +950,7 @@ node10  -      -       -          -      -        -             -       -       
         ] {
             let mut status = status();
             (status.target_validators, status.warnings) = (2, vec![Notice::new(code, "text")]);
+            status.health_conditions = conditions::evaluate(&status);
             assert_eq!(
                 readiness::faults(&status, None, StatusCheckStrictness::Check),
                 []
@@ -988,6 +984,7 @@ node10  -      -       -          -      -        -             -       -       
             summary: Notice::new("quorum_missing", "a quorum is missing"),
             ..RecoveryStatus::default()
         });
+        status.health_conditions = conditions::evaluate(&status);
         let plain = render(&status, None, now(), false);
         let mut painted = render(&status, None, now(), true);
         assert!(!plain.contains('\x1b') && painted.contains('\x1b'));

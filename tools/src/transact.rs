@@ -29,6 +29,7 @@ use axolotl_client::{
 };
 use axolotl_ledger::amount::{ether, gwei};
 use axolotl_service::user_file;
+use axolotl_userfile::time::format_duration;
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -171,7 +172,7 @@ pub(super) async fn transact(
         show(&args.output, &facts, &document)?;
         bail!(
             "no receipt after {}: is the chain making blocks (`axolotl status`)? {}",
-            axolotl_userfile::time::format_duration(args.receipt_timeout),
+            format_duration(args.receipt_timeout),
             describe_accepted(&node.redacted_url(), signed.hash, nonce)
         );
     };

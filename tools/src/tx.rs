@@ -85,7 +85,7 @@ pub async fn run(args: TxArgs, sources: &SettingSources) -> anyhow::Result<ExitC
     let failure = failure(&node, receipt.as_ref().unwrap_or(&Value::Null), None).await;
     let waiting = match receipt {
         Some(_) => None,
-        // Ignore errors: a node of release 0.6 lacks the method, and a token may exclude it.
+        // Ignore errors: a token may exclude the method.
         None => node.by_hash("txpool_waiting", hash).await.ok().flatten(),
     };
 

@@ -27,6 +27,10 @@ fn the_long_version_includes_the_source_commit_if_it_is_known() {
     assert_eq!(command().get_long_version(), Some(built.as_str()));
     // Packages and images are named after this line.
     assert_eq!(command().render_version(), format!("axolotl {version}\n"));
+
+    let asked = command().try_get_matches_from(["axolotl", "registry", "-V"]);
+    let answer = asked.unwrap_err().to_string();
+    assert_eq!(answer, format!("axolotl-registry {version}\n"));
 }
 
 #[test]

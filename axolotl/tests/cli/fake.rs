@@ -8,10 +8,13 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::SystemTime};
 use alloy_consensus::{Header, Transaction as _, TxEnvelope, transaction::SignerRecoverable};
 use alloy_eips::eip2718::Decodable2718;
 use alloy_primitives::{Address, B256, Bloom, Bytes, U256, keccak256};
-use axolotl_common::{KeyPair, PublicKey, VolumeId, genesis::DEV_ACCOUNTS};
+use axolotl_common::{
+    KeyPair, PublicKey, VolumeId, genesis::DEV_ACCOUNTS, versions::SupportedVersions,
+};
 use axolotl_ledger::TransactionError;
 use axolotl_service::rpc_access::RpcAccess;
 use axolotl_txpool::TxPoolError;
+use axolotl_userfile::time::format_rfc3339_seconds;
 use axum::{
     Json, Router,
     extract::State,
@@ -51,6 +54,8 @@ pub(crate) struct Faults {
     pub(crate) strange_http: bool,
     /// The node's version is another.
     pub(crate) old_version: bool,
+    /// Fields that replace those of `node2` in the registry's status.
+    pub(crate) second_node: Option<Value>,
     /// Who may call JSON-RPC.
     pub(crate) access: RpcAccess,
 }
@@ -92,13 +97,12 @@ struct World {
     transactions: BTreeMap<B256, Mined>,
     /// Hashes by block; block 0 is the genesis.
     blocks: Vec<Vec<B256>>,
+    upgrades: Vec<Value>,
 }
 
 /// The running system.
 pub(crate) struct Fake {
-    /// JSON-RPC.
     pub(crate) rpc: SocketAddr,
-    /// Registry.
     pub(crate) registry: SocketAddr,
     /// Read-only HTTP of the node.
     pub(crate) http: SocketAddr,
@@ -126,6 +130,7 @@ impl Fake {
             nonces: BTreeMap::new(),
             transactions: BTreeMap::new(),
             blocks: vec![vec![], vec![], vec![]],
+            upgrades: Vec::new(),
         }));
         let serve = async |router: Router<Shared>| {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -136,7 +141,12 @@ impl Fake {
         };
         Self {
             rpc: serve(Router::new().route("/", post(json_rpc))).await,
-            registry: serve(Router::new().route("/status", get(registry_status))).await,
+            registry: serve(
+                Router::new()
+                    .route("/status", get(registry_status))
+                    .route("/upgrade", post(upgrade)),
+            )
+            .await,
             http: serve(Router::new().route("/livez", get(livez))).await,
             p2p: serve(Router::new()).await,
             world,
@@ -150,6 +160,11 @@ impl Fake {
     /// Balance of an account, wei.
     pub(crate) fn balance(&self, address: Address) -> U256 {
         self.world.lock().balance(address)
+    }
+
+    /// The bodies of the requests for an upgrade.
+    pub(crate) fn upgrades(&self) -> Vec<Value> {
+        self.world.lock().upgrades.clone()
     }
 
     /// Transactions that were taken.
@@ -179,34 +194,46 @@ async fn registry_status(State(world): State<Shared>) -> Response {
     let world = world.lock();
     let now = SystemTime::now();
     // Some minutes and a half ago: the whole minutes do not change while a test runs.
-    let seen =
-        axolotl_userfile::time::format_rfc3339_seconds(now - std::time::Duration::from_secs(630));
-    let nodes: BTreeMap<String, Value> = (1..=4u8)
+    let seen = format_rfc3339_seconds(now - std::time::Duration::from_secs(630));
+    let mut nodes: BTreeMap<String, Value> = (1..=4u8)
         .map(|number| {
             let k = u16::from(number);
             let node = json!({"id": format!("node{k}"), "address": "127.0.0.1",
                 "port": 50_050 + k, "is_leader": k == 1, "is_healthy": true,
-                "last_seen": seen.to_string(), "height": world.height(), "tx_pool_size": 0,
+                "last_seen": seen, "height": world.height(), "tx_pool_size": 0,
                 "peer_id": key(number).peer_id(),
                 "addresses": [format!("/ip4/127.0.0.1/tcp/{}", 50_050 + k)],
                 "http_url": format!("http://127.0.0.1:{}", 8_079 + k),
                 "rpc_url": format!("http://127.0.0.1:{}", 8_544 + k),
                 "public_rpc_url": null, "role": "validator", "approved": true, "state": "healthy", "voting": true, "peers": 3,
                 "incarnation": 1, "version": env!("CARGO_PKG_VERSION"), "managed": true,
+                "versions": SupportedVersions::of_this_program(1),
                 "runtime": {"kind": "process", "pid": 1_000 + k}});
             (format!("node{k}"), node)
         })
         .collect();
+    if let Some(Value::Object(fields)) = &world.faults.second_node {
+        for (name, value) in fields {
+            nodes.get_mut("node2").unwrap()[name] = value.clone();
+        }
+    }
+
     let genesis = if world.faults.other_genesis { 8 } else { 7 };
     let status = json!({"total_nodes": 4, "healthy_nodes": 4, "min_nodes": 2, "max_nodes": 10,
         "target_nodes": 4, "consensus_possible": true, "scale_threshold": 2, "quorum": 3,
         "epoch": 0, "height": world.height(), "leader": "node1", "recovery": null,
         "registration": "token", "genesis_hash": hash_of(genesis), "chain_id": CHAIN_ID,
-        "forming": null, "warnings": [], "plan": [], "decisions": [], "nodes": nodes});
+        "forming": null, "warnings": [], "conditions": [], "plan": [], "decisions": [], "nodes": nodes});
     let ahead = world.faults.clock_ahead_s;
     let shift = std::time::Duration::from_secs(ahead.unsigned_abs());
     let date = httpdate::fmt_http_date(if ahead < 0 { now - shift } else { now + shift });
     ([("date", date)], Json(status)).into_response()
+}
+
+async fn upgrade(State(world): State<Shared>, Json(request): Json<Value>) -> Response {
+    world.lock().upgrades.push(request);
+    let decision = json!({"code": "upgrade_started", "message": "upgrade started"});
+    (StatusCode::ACCEPTED, Json(decision)).into_response()
 }
 
 fn hash_of(byte: u8) -> String {
@@ -299,7 +326,8 @@ impl World {
                 "voting": true,
                 "syncing": false, "peers": if self.faults.alone { 0 } else { 3 },
                 "reachable": if self.faults.alone { vec![] } else { vec![key(2), key(3), key(4)] },
-                "tx_pool_size": 0, "last_commit_age_ms": 5}),
+                "tx_pool_size": 0, "last_commit_age_ms": 5,
+                "conditions": (params[0] == true).then(|| json!([]))}),
             "axolotl_getMembership" => {
                 let validators: Vec<Value> = (1..=4u8)
                     .map(|number| {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`fake`] | node and registry that answer as the real ones, with faults to choose |
 //! | [`tool`] | runs the program in a directory of its own |
-//! | `wallet`, `chain`, `doctor`, `files`, `settings`, `alerts`, `buckets`, `proofs` | the commands |
+//! | `wallet`, `chain`, `doctor`, `files`, `settings`, `alerts`, `buckets`, `proofs`, `upgrade` | the commands |
 //! | `replicas` | commands with a list of registry URLs |
 //! | `saved_files` | files as editors and shells save them |
 //! | `gateway_tls` | a gateway with a certificate, and the commands that ask it |
@@ -30,4 +30,5 @@ mod replicas;
 mod saved_files;
 mod settings;
 mod tool;
+mod upgrade;
 mod wallet;

@@ -88,7 +88,7 @@ async fn without_any_replica_the_error_has_a_cause_for_each() {
     let (home, standby) = (operator(), leaderless().await);
     let refused = format!("{REFUSING}: Connection refused");
     let unavailable = format!("{standby}: 503 Service Unavailable (etcd has no quorum)");
-    for command in ["status", "registry scale 5"] {
+    for command in ["status", "scale 5", "registry shutdown"] {
         let line = format!("{command} --registry {REFUSING},{standby}");
         home.fail(&line, 1, &[&refused, &unavailable]).await;
         let mistyped = format!("{command} --registry {REFUSING},b:9443");
@@ -105,16 +105,17 @@ async fn a_command_goes_to_a_replica_that_works_and_is_never_repeated() {
         "REGISTRY_URL",
         format!("{REFUSING},{paused},{standby},{active}"),
     );
-    assert_eq!(home.succeed("registry scale 5").await.stdout, "scaled\n");
+    assert_eq!(home.succeed("scale 5 --no-wait").await.stdout, "scaled\n");
     assert_eq!(calls.load(SeqCst), 1);
 
     // A standby whose active replica failed while it had the command.
     let (forwarding, forwarded) = scaling(StatusCode::SERVICE_UNAVAILABLE).await;
-    let line = format!("registry scale 5 --registry {forwarding},{active}");
+    let line = format!("scale 5 --no-wait --registry {forwarding},{active}");
     home.fail(&line, 1, &["may have taken effect"]).await;
     assert_eq!((forwarded.load(SeqCst), calls.load(SeqCst)), (1, 1));
 
     // A port outranks the variable.
     let reached = format!("no registry is reachable at {REFUSING}:");
-    home.fail("registry scale 5 --port 1", 1, &[&reached]).await;
+    home.fail("registry shutdown --port 1", 1, &[&reached])
+        .await;
 }

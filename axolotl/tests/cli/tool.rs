@@ -14,7 +14,7 @@ use tokio::{io::AsyncWriteExt, process::Command};
 use crate::fake::Fake;
 
 /// Timeout for one command.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// A user's home directory.
 pub(crate) struct Home {

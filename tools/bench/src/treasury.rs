@@ -19,7 +19,7 @@ const WINDOW_PER_PAYER: usize = 16;
 /// the default gas limit.
 const TRANSFER_WINDOW_PER_PAYER: usize = 64;
 /// Timeout for the receipts of one window.
-const WINDOW_TIMEOUT: Duration = Duration::from_secs(60);
+const WINDOW_TIMEOUT: Duration = Duration::from_mins(1);
 /// Interval at which receipts are asked for.
 const RECEIPT_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Factor by which the base fee may rise during a run.

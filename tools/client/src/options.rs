@@ -68,7 +68,6 @@ pub struct EndpointArgs {
     #[arg(long = "rpc", env = "AXOLOTL_RPC", default_value = DEFAULT_RPC_URL, value_name = "URL", help_heading = WHICH_CHAIN)]
     #[arg(id = "rpc")]
     pub rpc_url: String,
-    /// Its token.
     #[command(flatten)]
     pub token: RpcTokenArgs,
 }

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use axolotl_userfile::time::format_rfc3339_seconds;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 
@@ -23,8 +24,6 @@ pub struct UsageError(pub String);
 
 /// Refresh interval of progress displays.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
-/// 9999-12-31T23:59:59Z in Unix time. Later times have no RFC 3339 form.
-const MAX_RFC3339_SECONDS: u64 = 253_402_300_799;
 
 /// Writes to standard output.
 ///
@@ -72,8 +71,7 @@ pub fn note(text: &str) {
 
 /// Formats a time of the chain in UTC.
 pub fn time_text(time: std::time::SystemTime) -> String {
-    let latest = std::time::UNIX_EPOCH + Duration::from_secs(MAX_RFC3339_SECONDS);
-    axolotl_userfile::time::format_rfc3339_seconds(time.min(latest))
+    format_rfc3339_seconds(time)
 }
 
 /// Options of the look of a text.

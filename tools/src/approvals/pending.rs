@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use axolotl_client::{
     json_rpc::{JsonRpcClient, RpcError},
     options::{RpcArgs, advise},
@@ -16,7 +16,6 @@ use axolotl_common::{
     owners::GovernanceLink,
     registry_api::{NodeSelfStatus, PastEpochChange, PendingRecordReport},
 };
-use axolotl_jsonrpc::error::ErrorKind;
 use axolotl_settings::SettingSources;
 use clap::Args;
 use serde_json::json;
@@ -104,13 +103,10 @@ impl PendingRecordSource {
 }
 
 async fn at_node(node: &JsonRpcClient) -> anyhow::Result<Vec<VerifiedChange>> {
-    let status: NodeSelfStatus = match node.get("axolotl_status", json!([true])).await {
-        Err(RpcError::Refused { code, .. }) if code == ErrorKind::InvalidParams as i64 => bail!(
-            "{} runs an older release, which does not show its records; ask an upgraded node with --rpc, or use that release's program",
-            node.redacted_url()
-        ),
-        status => status.map_err(advise)?,
-    };
+    let status: NodeSelfStatus = node
+        .get("axolotl_status", json!([true]))
+        .await
+        .map_err(advise)?;
     status
         .pending_records
         .into_iter()

@@ -21,7 +21,7 @@ use super::{ChainArgs, ChainSearchPurpose, source::fetch_chain_spec};
 use crate::{approvals::read_approvals, operate::ask};
 
 /// How long to wait for the archiver, beyond the time for which it watches the timeline.
-const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(60);
+const ARCHIVER_TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Arguments of `axolotl backup disown`.

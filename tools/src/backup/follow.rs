@@ -20,6 +20,7 @@ use axolotl_common::{
     BlockRanges, Hash, Height, NodeId, error_chain,
     registry_api::{ArchivedBlock, ArchiverReport, ArchiverReportResponse, BackupArchiveIdentity},
 };
+use backon::{BackoffBuilder, ExponentialBuilder};
 use serde_json::json;
 use tokio::{
     runtime::Handle,
@@ -49,11 +50,11 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The segments are listed periodically to find gaps. The pause between two listings is this long
 /// per segment, up to [`MAX_LIST_PAUSE`].
 const LIST_PAUSE_PER_SEGMENT: Duration = Duration::from_millis(100);
-const MAX_LIST_PAUSE: Duration = Duration::from_secs(3_600);
+const MAX_LIST_PAUSE: Duration = Duration::from_hours(1);
 /// While packs are lost, they are listed again at this interval: an operator may have brought them
 /// back.
 const LOST_PACKS_INTERVAL: Duration = Duration::from_secs(30);
-const DEFAULT_BASE_INTERVAL: Duration = Duration::from_secs(86_400);
+const DEFAULT_BASE_INTERVAL: Duration = Duration::from_hours(24);
 const LATER_TIMELINE: &str = "the archive has a later timeline than this chain, which was therefore restored elsewhere; stop one of the two sites";
 /// Advice for an archive that has lost its key but still has other objects. No new archive can
 /// start in such a location.
@@ -61,6 +62,16 @@ const MISSING_KEY_ADVICE: &str =
     "; bring it back, or move the archive's other objects away and run `axolotl backup start-over`";
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(3);
+/// The pauses after consecutive failed streams.
+const STREAM_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(MIN_BACKOFF.saturating_mul(2))
+    .with_max_delay(MAX_BACKOFF)
+    .without_max_times();
+/// The pauses after consecutive failures to take a base.
+const BASE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(SEGMENT_INTERVAL.saturating_mul(2))
+    .with_max_delay(RETRY_INTERVAL)
+    .without_max_times();
 
 /// An archive from which the chain can be restored, given the registry's backup.
 #[derive(Clone)]
@@ -179,6 +190,7 @@ impl Archiver {
     /// Archives new blocks for ever, and backs off after each failed stream.
     async fn keep_blocks(&self) -> anyhow::Result<()> {
         let mut stream_state = BlockStreamState::default();
+        let mut backoff = STREAM_BACKOFF.build();
         let started = Instant::now();
 
         // An archiver that was started by hand exits at once on a mistake that no retry corrects.
@@ -250,9 +262,11 @@ impl Archiver {
                 });
             }
 
+            if stream_state.consecutive_failures == 0 {
+                backoff = STREAM_BACKOFF.build();
+            }
             stream_state.consecutive_failures += 1;
-            let doublings = stream_state.consecutive_failures.min(8);
-            sleep(MAX_BACKOFF.min(MIN_BACKOFF * (1 << doublings))).await;
+            sleep(backoff.next().unwrap_or(MAX_BACKOFF)).await;
         }
     }
 
@@ -599,8 +613,8 @@ impl Archiver {
             .await;
 
             // Report only a failure that lasts: nodes restart, and other threads report an
-            // unreachable storage. Report none if the base has the older blocks itself, as it does
-            // when the nodes' release is too old for packs.
+            // unreachable storage. Report none if the base has the older blocks itself, as a full
+            // base that was stored earlier does.
             failing_since = packed.is_err().then(|| failing_since.unwrap_or(started));
             let base = &restorable.newest_base;
             let needs_packs = base.held_blocks.oldest_block_height == base.height();
@@ -670,7 +684,7 @@ impl Archiver {
         let stepped =
             packing::step(session, line, catalog, (base.height(), last_stored_height)).await;
 
-        // Record the packs even after a failed step: an earlier release may have left packs that no
+        // Record the packs even after a failed step: the archive may already hold packs that no
         // manifest records.
         let recorded = session.record_packs(line, catalog);
         publish_coverage(catalog);
@@ -712,8 +726,7 @@ impl Archiver {
                     .await
                     .err();
 
-            // Warn only of the archive's errors. Other threads report an unreachable registry, and
-            // registries of earlier releases lack the route.
+            // Warn only of the archive's errors. Other threads report an unreachable registry.
             let failure = failure
                 .filter(|error| error.is::<ArchiveError>())
                 .map(|error| error_chain(error.as_ref()));
@@ -757,13 +770,14 @@ impl Archiver {
             .args
             .backup_interval
             .unwrap_or(DEFAULT_BASE_INTERVAL);
-        let mut backoff = SEGMENT_INTERVAL;
+        let mut pause = SEGMENT_INTERVAL;
+        let mut backoff = BASE_BACKOFF.build();
         let mut next_listing_at = Instant::now();
         let mut segment_count = 0;
         let mut next_repair_at = Instant::now();
 
         loop {
-            sleep(backoff.min(interval)).await;
+            sleep(pause.min(interval)).await;
             let ArchiverState {
                 restorable_archive:
                     Some(RestorableArchive {
@@ -818,7 +832,7 @@ impl Archiver {
                 continue;
             }
 
-            backoff = match self.take_base(&session).await {
+            pause = match self.take_base(&session).await {
                 Ok(base) => {
                     self.state.send_modify(|state| {
                         if let Some(restorable) = &mut state.restorable_archive {
@@ -826,6 +840,7 @@ impl Archiver {
                         }
                     });
                     session.apply_retention(&base.held_blocks.chain_end.timelines);
+                    backoff = BASE_BACKOFF.build();
                     SEGMENT_INTERVAL
                 }
                 Err(error) => {
@@ -833,7 +848,7 @@ impl Archiver {
                         "warning: no new base snapshot: {}",
                         error_chain(error.as_ref())
                     ));
-                    RETRY_INTERVAL.min(2 * backoff)
+                    backoff.next().unwrap_or(RETRY_INTERVAL)
                 }
             };
         }
@@ -891,7 +906,7 @@ impl Archiver {
                 }
                 if let Some(timeline) = state.disowned_timeline {
                     progress.disowned_timeline = Some(timeline.first_epoch);
-                    // Also set `failure`, because a registry of release 0.6 reads only that field.
+                    // Also set `failure`, because the playbooks read only that field.
                     progress.current_error = Some(format!("{url}: {}", TimelineDisowned(timeline)));
                 }
             }

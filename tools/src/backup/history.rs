@@ -14,10 +14,10 @@ use crate::history::{HistoryReader, archive::ArchivedBlocks};
 /// intervals.
 const MIN_RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// The longest pause while the archive lists some of the missing blocks, but could not read them.
-const MAX_PAUSE_IF_LISTED: Duration = Duration::from_secs(60);
+const MAX_PAUSE_IF_LISTED: Duration = Duration::from_mins(1);
 /// The longest pause otherwise. Each attempt lists the whole archive, and an accepted loss lasts
 /// for ever.
-const MAX_PAUSE_IF_ABSENT: Duration = Duration::from_secs(300);
+const MAX_PAUSE_IF_ABSENT: Duration = Duration::from_mins(5);
 
 /// Serves missing blocks from an archive whenever there are some.
 #[derive(Default)]

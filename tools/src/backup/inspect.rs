@@ -18,6 +18,7 @@ use axolotl_common::{BlockRanges, Epoch, Height, registry_backup};
 use axolotl_registry::backup::Contents;
 use axolotl_service::{backup_url::BackupUrl, password::Password};
 use axolotl_settings::{Role, SettingSources};
+use axolotl_userfile::time::format_rfc3339_seconds;
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
@@ -98,12 +99,9 @@ impl InspectArgs {
 
 /// Returns a block's time in RFC 3339.
 pub(crate) fn block_time(timestamp: u64) -> String {
-    /// The end of the year 9999.
+    /// The end of the year 9999. A far later time would overflow `SystemTime`.
     const MAX_TIMESTAMP: u64 = 253_402_300_799;
-    axolotl_userfile::time::format_rfc3339_seconds(
-        UNIX_EPOCH + Duration::from_secs(timestamp.min(MAX_TIMESTAMP)),
-    )
-    .to_string()
+    format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(timestamp.min(MAX_TIMESTAMP)))
 }
 
 /// Lists what can be restored.

@@ -21,7 +21,7 @@ use reqwest::Method;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{ChainArgs, ChainSearchPurpose, source::is_not_found};
+use super::{ChainArgs, ChainSearchPurpose};
 
 const PATH: &str = "/backup/archives";
 /// Time for a failing archiver to try again, and to report that it works.
@@ -65,11 +65,7 @@ pub(super) async fn fingerprint_at(
     registry: &RegistryClient,
     location: Hash,
 ) -> anyhow::Result<Option<Hash>> {
-    let known: Vec<BackupArchiveIdentity> = match registry.read(PATH).await {
-        // A registry of release 0.4 lacks this route.
-        Err(error) if is_not_found(&error) => return Ok(None),
-        known => known?,
-    };
+    let known: Vec<BackupArchiveIdentity> = registry.read(PATH).await?;
     Ok(known
         .iter()
         .rfind(|archive| archive.location_hash == location)

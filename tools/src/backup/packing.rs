@@ -17,11 +17,6 @@ const STEP_BLOCKS: u64 = 65_536;
 /// The fewest blocks that are packed early, before the nodes prune them.
 const MIN_EARLY_BLOCKS: u64 = 64;
 
-/// The node or its registry runs a release before 0.6.
-#[derive(Debug, thiserror::Error)]
-#[error("its release sends no receipts; upgrade it")]
-struct ReceiptsUnsupported;
-
 /// Where the chain and its archive stand.
 #[derive(Clone, Copy, Debug)]
 struct PackingHeights {
@@ -170,9 +165,7 @@ async fn copy(
     let mut transfer = session.open_history_stream(node, writer.first()).await?;
     let mut stream = transfer.reader(session.options.cpu_percent);
     while let Some(frame) = BlockFeedFrame::read(&mut stream)? {
-        let mut results = BlockResults::read(&mut stream)?
-            .ok_or(ReceiptsUnsupported)?
-            .into_iter();
+        let mut results = BlockResults::read(&mut stream)?.into_iter();
         for block in frame.blocks {
             writer.take(block.into(), results.next())?;
             if writer.is_done() {
@@ -184,29 +177,6 @@ async fn copy(
         }
     }
     bail!("its stream ended before block {}", writer.first())
-}
-
-/// Returns whether no node can stream receipts, so that only a full base can preserve them.
-pub(super) async fn is_unsupported(session: &ArchiveSession) -> bool {
-    let probe = async |node: &NodeId| {
-        let mut transfer = session
-            .open_history_stream(node, ArchiveCatalog::LATEST)
-            .await?;
-        let mut stream = transfer.reader(100);
-        BlockFeedFrame::read(&mut stream)?;
-        anyhow::Ok(BlockResults::read(&mut stream)?.is_some())
-    };
-
-    let nodes = source::nodes(&session.registry, &session.options).await;
-    let mut has_node_without_receipts = false;
-    for source in nodes.unwrap_or_default() {
-        match probe(&source.node).await {
-            Ok(true) => return false,
-            Ok(false) => has_node_without_receipts = true,
-            Err(error) => has_node_without_receipts |= source::is_not_found(&error),
-        }
-    }
-    has_node_without_receipts
 }
 
 #[cfg(test)]

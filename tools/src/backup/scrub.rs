@@ -14,6 +14,7 @@ use axolotl_common::{
     registry_api::{ArchiverReport, VerifiedArchiveBlock},
 };
 use axolotl_service::duty_cycle::DutyCycle;
+use axolotl_userfile::time::format_rfc3339_seconds;
 use parking_lot::Mutex;
 
 use super::session::ArchiveSession;
@@ -205,7 +206,7 @@ pub(super) fn pass(session: &ArchiveSession, line: &TimelineAncestry, end: Heigh
     let scrub = session.scrub(line, &read);
 
     // The pass verifies the archive only if every finding could be recorded.
-    let started_at = axolotl_userfile::time::format_rfc3339_seconds(SystemTime::now());
+    let started_at = format_rfc3339_seconds(SystemTime::now());
     let is_complete = Cell::new(true);
     let outcome = scrub.pass(
         end,

@@ -26,7 +26,6 @@ use tokio::time::Instant;
 use super::{
     TakeArgs,
     growth::growing_timelines,
-    packing,
     scrub::ScrubFindings,
     single::{CHAIN, GENESIS, REGISTRY},
     source::{self, OTHER_PASSWORD, ThrottledDownload},
@@ -198,8 +197,8 @@ impl ArchiveSession {
             let receipt: ArchiverReportResponse =
                 self.registry.read_body(response).await?.json()?;
 
-            // Ignore the request to disown once it has been refused, because a registry of release
-            // 0.6 keeps repeating it.
+            // Ignore the request to disown once it has been refused, or a registry that repeats it
+            // would keep this loop going for ever.
             let requested = receipt
                 .timeline_to_disown
                 .filter(|_| growing_timeline.is_none());
@@ -256,8 +255,7 @@ impl ArchiveSession {
         Ok(has_key)
     }
 
-    /// Stores a base. It leaves the older blocks to the packs, unless the nodes' release is too old
-    /// for packs.
+    /// Stores a base. It leaves the older blocks to the packs.
     pub(super) async fn take_base(&self) -> anyhow::Result<NewlyStoredBase> {
         match Box::pin(self.upload_base()).await {
             Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::PartsTooSmall)) => {
@@ -272,7 +270,7 @@ impl ArchiveSession {
 
     async fn upload_base(&self) -> anyhow::Result<NewlyStoredBase> {
         let options = &TakeArgs {
-            state_only: !packing::is_unsupported(self).await,
+            state_only: true,
             ..self.options.clone()
         };
         let store_base = async |snapshot| {

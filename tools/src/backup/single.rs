@@ -27,6 +27,7 @@ use axolotl_files::At;
 use axolotl_ledger::ChainSpec;
 use axolotl_service::{duty_cycle::DutyCycle, password::Password};
 use axolotl_storage::genesis_file::read_genesis;
+use axolotl_userfile::time::format_rfc3339_millis;
 use serde::{Deserialize, Serialize};
 use tokio::{
     runtime::{Builder, Runtime},
@@ -83,7 +84,7 @@ impl Manifest {
     ) -> Self {
         Self {
             directory_name: name,
-            started_at_rfc3339: axolotl_userfile::time::format_rfc3339_millis(started),
+            started_at_rfc3339: format_rfc3339_millis(started),
             chain_id: spec.chain.id.0,
             genesis_hash: spec.chain.genesis_hash,
             summary,
@@ -137,7 +138,7 @@ impl SingleBackupDir {
     }
 
     /// Fails unless this is a finished backup.
-    pub(crate) fn check_finished(&self) -> anyhow::Result<()> {
+    fn check_finished(&self) -> anyhow::Result<()> {
         ensure!(
             self.file(MANIFEST).is_file(),
             "{}: not a backup, since it has no {MANIFEST}; name one of the directories that `axolotl backup` created",

@@ -34,11 +34,11 @@ use tokio::{
 };
 
 use super::{TakeArgs, single::CLEAR};
-pub(super) use crate::history::{fetch_chain_spec, is_not_found};
+pub(super) use crate::history::fetch_chain_spec;
 
 /// A transfer fails if no byte arrives for this long. The timeout covers a node that waits 30 s for
 /// its checkpoint, and then pauses to limit its CPU use.
-const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 const _: () = assert!(30 + MAX_PAUSE.as_secs() < STALL_TIMEOUT.as_secs());
 /// How much time a transfer may make up in a burst after it has been slower than its rate limit.
 const MAX_BURST: Duration = Duration::from_millis(50);
@@ -262,9 +262,6 @@ pub(super) async fn request_registry_backup(
     };
 
     match (refusal.reason.as_deref(), password) {
-        (Some("no_such_path"), _) => {
-            bail!("the registry's release has no online backups; upgrade it")
-        }
         _ if refusal.code == StatusCode::UNAUTHORIZED => bail!(
             "the registry at {} refuses the admin token; `axolotl registry admin-token` prints it on its machine",
             refusal.url

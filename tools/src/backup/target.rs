@@ -19,6 +19,7 @@ use axolotl_client::output;
 use axolotl_common::{Epoch, Height};
 use axolotl_files::{At, FileError, create_private_dir, sync_dir, write_atomic};
 use axolotl_ledger::ChainSpec;
+use axolotl_userfile::time::{format_rfc3339_seconds, parse_rfc3339};
 use rustix::fs::{Advice, fadvise};
 
 pub(super) use self::retention::BackupRetention;
@@ -107,7 +108,7 @@ impl BackupDestination {
 
     /// Returns a free name for a backup that was started at this time.
     pub(super) fn name_for(&self, started: SystemTime) -> String {
-        let time = axolotl_userfile::time::format_rfc3339_seconds(started);
+        let time = format_rfc3339_seconds(started);
         let base_name = format!("{PREFIX}{}", time.replace(['-', ':'], ""));
 
         let mut name = base_name.clone();
@@ -250,7 +251,7 @@ pub(crate) fn all_backups_in(directory: &Path) -> Vec<Manifest> {
 pub(super) fn newest_backup_time(directory: &Path, state_only: bool) -> Option<SystemTime> {
     backups_in(directory, state_only)
         .into_iter()
-        .filter_map(|backup| axolotl_userfile::time::parse_rfc3339(&backup.started_at_rfc3339).ok())
+        .filter_map(|backup| parse_rfc3339(&backup.started_at_rfc3339).ok())
         .max()
 }
 

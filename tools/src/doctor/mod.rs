@@ -14,7 +14,7 @@ use axolotl_client::{
     output::{self, Colour, ColourArgs},
     registry::{DEFAULT_REGISTRY_URL, RegistryClient, rpc_url_of},
 };
-use axolotl_common::{health::node::conditions_of, tokens::ca_hash_in};
+use axolotl_common::tokens::ca_hash_in;
 use axolotl_service::http_client::TlsTrust;
 use axolotl_settings::SettingSources;
 use clap::Args;
@@ -210,7 +210,7 @@ fn rely_on_node_of_member(facts: &mut DoctorObservations, is_registry_named: boo
         facts.registry = None;
         facts
             .own_node_conditions
-            .get_or_insert_with(|| conditions_of(node));
+            .get_or_insert_with(|| node.conditions.clone().unwrap_or_default());
     }
 }
 
@@ -219,8 +219,7 @@ fn report(args: &DoctorArgs, findings: &[DoctorFinding]) -> anyhow::Result<ExitC
         .iter()
         .any(|finding| finding.verdict == CheckResult::Fail);
     if args.output.json {
-        // `well` is a deprecated alias.
-        output::print_json(&json!({ "healthy": !failed, "well": !failed, "checks": findings }))?;
+        output::print_json(&json!({ "healthy": !failed, "checks": findings }))?;
     } else {
         output::print(&render(findings, args.colour.on()))?;
     }

@@ -23,6 +23,7 @@ use axolotl_files::read_if_exists;
 use axolotl_genesis::read_served;
 use axolotl_service::{bearer::BearerToken, http_client::TlsTrust, rpc_access::read_plain_token};
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES};
+use axolotl_userfile::time::format_duration;
 use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -35,11 +36,9 @@ use crate::nodes::{self, Membership};
 pub struct DoctorObservations {
     /// The registry's answer; `None` when the node runs without one.
     pub registry: Option<RegistryFacts>,
-    /// The node's ports.
     pub ports: PortFacts,
     /// The node's status and its validator set; `None` when the node does not answer.
     pub node: Option<(NodeSelfStatus, ObservedValidatorSet)>,
-    /// The disk.
     pub disk: DiskFacts,
     /// Hash of the genesis in the data directory, if a directory is named and holds one.
     pub stored_genesis_hash: Option<Result<Hash, ObservationError>>,
@@ -131,7 +130,6 @@ pub enum PortListenerKind {
 /// Facts about a directory and the disk that holds it.
 #[derive(Clone, Debug)]
 pub struct DiskFacts {
-    /// The directory.
     pub path: PathBuf,
     /// Whether it was named as a data directory.
     pub is_data_dir: bool,
@@ -252,11 +250,6 @@ async fn compare_with_template(
     let registry = registry?;
 
     let compare = async {
-        // The Compose file of release c010081 mounts /dev/null where no template is named.
-        if std::fs::metadata(file).is_ok_and(|found| found.len() == 0) {
-            return Ok(Vec::new());
-        }
-
         let template = axolotl_genesis::read_template(file)?;
         let get = async |path| registry.fetch(path).await;
         let summary = get("/genesis/summary").await;
@@ -356,7 +349,7 @@ async fn resolve(host: &str, timeout: Duration) -> Result<Vec<IpAddr>, Observati
     let found = tokio::time::timeout(timeout, axolotl_service::dns::lookup(host)).await;
     let addresses: Vec<IpAddr> = match found {
         Err(_) => {
-            let limit = axolotl_userfile::time::format_duration(timeout);
+            let limit = format_duration(timeout);
             return Err(ObservationError::new(anyhow::anyhow!(
                 "no response within {limit}"
             )));
@@ -431,8 +424,8 @@ async fn query_node(
                 validators,
             },
         )) => {
-            // The status includes the health conditions only with the parameter `true`, which early
-            // releases refuse.
+            // The status includes the health conditions only with the parameter `true`. If that call
+            // fails, the other checks can still use the plain status.
             let with_conditions = node.get("axolotl_status", json!([true])).await;
             let status = with_conditions.unwrap_or(status);
 

@@ -25,10 +25,7 @@ use axolotl_files::read_if_exists;
 use axolotl_genesis::read_served;
 use axolotl_large_genesis::staged::SUMMARY_FILE;
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES};
-use rustix::{
-    fs::{FlockOperation, flock, statvfs},
-    process::geteuid,
-};
+use rustix::{fs::statvfs, process::geteuid};
 use serde::{Deserialize, Serialize};
 
 use super::site::REMEMBERED;
@@ -248,7 +245,7 @@ impl ChainHome {
     /// Takes the lock if it is free, without writing an operation to the lock file.
     pub(crate) fn try_lock(&self) -> Option<HomeLock> {
         let file = File::open(self.join("home.lock")).ok()?;
-        flock(&file, FlockOperation::NonBlockingLockExclusive).ok()?;
+        file.try_lock().ok()?;
         Some(HomeLock(file))
     }
 
@@ -313,7 +310,7 @@ impl ChainHome {
                 Ok(file) => file,
             };
 
-            if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
+            if file.try_lock().is_err() {
                 let mut holder = String::new();
                 let _ = (&file)
                     .take(MAX_LOCK_HOLDER_BYTES)
@@ -323,7 +320,7 @@ impl ChainHome {
                     self.path.display(),
                     holder.trim()
                 ));
-                flock(&file, FlockOperation::LockExclusive).context("waiting for the lock")?;
+                file.lock().context("waiting for the lock")?;
             }
 
             // If the home was wiped meanwhile, the locked file is deleted and excludes nobody. Try

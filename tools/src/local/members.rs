@@ -23,10 +23,7 @@ use anyhow::Context;
 use axolotl_client::options::connect_address;
 use axolotl_service::proc_fs;
 use procfs::process::{Process, StatFlags, all_processes};
-use rustix::{
-    fs::{FlockOperation, flock},
-    process::{Pid, Signal, kill_process},
-};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::{
     home::ChainHome,
@@ -341,7 +338,7 @@ pub(crate) fn foreign_users(home: &ChainHome) -> Vec<String> {
             continue;
         }
         match File::open(&file) {
-            Ok(open) if flock(&open, FlockOperation::NonBlockingLockExclusive).is_ok() => {}
+            Ok(open) if open.try_lock().is_ok() => {}
             Ok(_) => {
                 // A node writes its PID to the lock file. That PID is valid where the node runs.
                 let id = fs::read_to_string(&file).unwrap_or_default();
@@ -392,7 +389,7 @@ mod tests {
         fs::write(data.join("lock"), "").unwrap();
         assert_eq!(foreign_users(&home), [""; 0]);
         let lock = File::open(data.join("lock")).unwrap();
-        flock(&lock, FlockOperation::NonBlockingLockExclusive).unwrap();
+        lock.try_lock().unwrap();
         let strangers = foreign_users(&home);
         let own = format!("process {} ", std::process::id());
         assert!(

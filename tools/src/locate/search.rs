@@ -6,7 +6,7 @@
 //! 2. URLs in variables or the settings file;
 //! 3. the rest of the settings file: a home, a chain that was started with it, a data directory, ports;
 //! 4. `AXOLOTL_HOME`, and ports in variables;
-//! 5. the default that the command had in earlier releases, if a chain is there;
+//! 5. the command's default, if a chain is there;
 //! 6. the only chain that runs on this machine.
 
 use std::{
@@ -339,8 +339,8 @@ impl ChainSearch<'_> {
 
         if self.local_args.local_chain_dir.is_some() {
             let chain = self.home()?;
-            // A stopped chain does not claim the default port. For compatibility with earlier
-            // releases, another user's chain or a forwarded one may answer there.
+            // A stopped chain does not claim the default port, because another user's chain or a
+            // forwarded one may answer there.
             let has_own_port = self.purpose.ports(&chain)[0]
                 .is_some_and(|port| chain.is_running() || port != self.purpose.default_port());
             if has_own_port || self.purpose.needs_rights() {

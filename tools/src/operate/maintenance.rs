@@ -34,7 +34,6 @@ pub enum MaintenanceCommand {
         /// When the reservation expires, at most 7 days from now. Repeat the command to renew it.
         #[arg(long = "for", default_value = "1h", value_parser = seconds, value_name = "TIME")]
         duration_s: u64,
-        /// The zone.
         #[command(flatten)]
         args: ZoneArgs,
     },

@@ -16,44 +16,43 @@ use super::{ChainOperation, ChangeProgress, VerbArgs, messages};
 
 /// Commands about nodes.
 #[derive(Clone, Debug, Subcommand)]
-pub enum NodesCommand<A: Args> {
+pub enum NodesCommand {
     /// Replace nodes in the validator set, then stop them. They can return for a week.
-    Drain(Labels<A>),
+    Drain(Labels),
     /// Start stopped or drained nodes with their data.
-    Start(Labels<A>),
+    Start(Labels),
     /// Like `drain`, but nodes that a registry created are then deleted with their data.
-    Remove(Labels<A>),
+    Remove(Labels),
     /// Allow externally managed nodes to become validators.
-    Approve(Labels<A>),
+    Approve(Labels),
     /// Prevent nodes from becoming validators. Drain a current validator first. A node that is also removed is barred: no peer
     /// accepts it until it is approved again.
-    Revoke(Labels<A>),
+    Revoke(Labels),
     /// Delete the data of removed nodes before the retention period expires.
     Prune {
-        /// The nodes.
         #[command(flatten)]
-        nodes: Labels<A>,
+        nodes: Labels,
         /// Delete the data even if a recovery, a conflict or other nodes need it.
         #[arg(long)]
         force: bool,
     },
     /// Kill nodes to simulate a crash and watch the network recover; development chains only.
-    Kill(Labels<A>),
+    Kill(Labels),
 }
 
 /// Some nodes of a chain.
 #[derive(Args, Clone, Debug)]
-pub struct Labels<A: Args> {
+pub struct Labels {
     /// Labels of the nodes, as `axolotl nodes` shows them.
     #[arg(required = true)]
     labels: Vec<NodeId>,
     #[command(flatten)]
-    pub(crate) operation_options: A,
+    operation_options: VerbArgs,
 }
 
-impl<A: Args> NodesCommand<A> {
+impl NodesCommand {
     /// Returns the nodes, and the HTTP method and path suffix of the request for each node.
-    pub(crate) fn parts(&self) -> (&Labels<A>, Method, &'static str) {
+    fn parts(&self) -> (&Labels, Method, &'static str) {
         match self {
             Self::Drain(nodes) => (nodes, Method::POST, "/drain"),
             Self::Start(nodes) => (nodes, Method::POST, "/start"),
@@ -67,7 +66,7 @@ impl<A: Args> NodesCommand<A> {
     }
 
     /// Sends one request for each node, and stops at the first failure.
-    pub(crate) async fn send(&self, registry: &RegistryClient) -> anyhow::Result<Vec<Notice>> {
+    async fn send(&self, registry: &RegistryClient) -> anyhow::Result<Vec<Notice>> {
         let (nodes, method, action) = self.parts();
         let mut decisions = Vec::new();
         for label in &nodes.labels {
@@ -83,15 +82,13 @@ impl<A: Args> NodesCommand<A> {
         }
         Ok(decisions)
     }
-}
 
-impl NodesCommand<VerbArgs> {
     pub(crate) async fn run(&self, sources: &SettingSources) -> anyhow::Result<ExitCode> {
         let Labels {
             labels,
-            operation_options: operator,
+            operation_options,
         } = self.parts().0;
-        let operation = ChainOperation::new(operator, sources)?;
+        let operation = ChainOperation::new(operation_options, sources)?;
         let names = labels
             .iter()
             .map(NodeId::as_str)

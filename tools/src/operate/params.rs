@@ -28,16 +28,16 @@ use super::{ChainOperation, ChangeProgress, VerbArgs, ViewArgs, proposals};
 #[command(args_conflicts_with_subcommands = true)]
 pub struct ParamsArgs {
     #[command(subcommand)]
-    command: Option<ParamsCommand<VerbArgs, ViewArgs>>,
+    command: Option<ParamsCommand>,
     #[command(flatten)]
     chain_and_output: ViewArgs,
 }
 
 /// Commands about the parameters of the chain.
 #[derive(Clone, Debug, Subcommand)]
-pub enum ParamsCommand<A: Args, V: Args> {
+enum ParamsCommand {
     /// Show the parameters, and changes that are under way.
-    Show(V),
+    Show(ViewArgs),
     /// Change parameters, by default from the earliest safe height.
     #[command(after_help = "Parameters:
   gas-limit=30000000           gas of a block
@@ -63,19 +63,15 @@ Examples:
         /// Height of the first block under the new values [default: the block after the one that carries the change]
         #[arg(long = "at", value_name = "HEIGHT", value_parser = value::number)]
         height: Option<u64>,
-        /// The registry, and the form of the output.
         #[command(flatten)]
-        args: A,
+        args: VerbArgs,
     },
     /// Cancel a change that waits for an approval, the change delay or its height.
-    Cancel(A),
+    Cancel(VerbArgs),
 }
 
 /// Reads the arguments of `set`.
-pub(crate) fn request(
-    assignments: &[String],
-    height: Option<u64>,
-) -> anyhow::Result<ParamsRequest> {
+fn request(assignments: &[String], height: Option<u64>) -> anyhow::Result<ParamsRequest> {
     Ok(ParamsRequest {
         new_values: values::read_update(assignments)?,
         activation_height: height.map(Height),
@@ -84,7 +80,7 @@ pub(crate) fn request(
 
 /// Asks the registry to sign a change, or a cancellation if `request` is `None`. Returns the
 /// registry's decision and the epoch of the signed record.
-pub(crate) async fn send(
+async fn send(
     registry: &RegistryClient,
     request: Option<&ParamsRequest>,
 ) -> anyhow::Result<(Notice, Epoch)> {
@@ -255,7 +251,7 @@ fn describe_pending_record(status: &StatusResponse) -> String {
 }
 
 /// Returns the parameters in a status.
-pub(crate) fn params_of(status: &StatusResponse) -> anyhow::Result<&ParamsStatus> {
+fn params_of(status: &StatusResponse) -> anyhow::Result<&ParamsStatus> {
     status
         .params
         .as_deref()
@@ -263,7 +259,7 @@ pub(crate) fn params_of(status: &StatusResponse) -> anyhow::Result<&ParamsStatus
 }
 
 /// Describes the parameters.
-pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<String> {
+fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<String> {
     let params = params_of(status)?;
     if is_json {
         return Ok(serde_json::to_string_pretty(params)? + "\n");
@@ -277,10 +273,7 @@ pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<Str
 }
 
 /// Describes the changes that are under way, and the warnings.
-pub(crate) fn describe_pending_changes(
-    params: &ParamsStatus,
-    head: Height,
-) -> anyhow::Result<String> {
+fn describe_pending_changes(params: &ParamsStatus, head: Height) -> anyhow::Result<String> {
     let mut text = String::new();
     if let Some(next) = &params.scheduled_params {
         let values = next.params.changes_from(&params.params_in_force);

@@ -2,8 +2,7 @@
 
 use std::process::ExitCode;
 
-use axolotl_client::registry::RegistryClient;
-use axolotl_common::registry_api::{Notice, Role, ScaleRequest, StatusResponse};
+use axolotl_common::registry_api::{Role, ScaleRequest, StatusResponse};
 use axolotl_settings::SettingSources;
 use clap::Args;
 use serde_json::json;
@@ -12,36 +11,30 @@ use super::{ChainOperation, ChangeProgress, VerbArgs, post_command};
 
 /// Arguments of `scale`.
 #[derive(Clone, Debug, Args)]
-pub struct ScaleArgs<A: Args> {
+pub struct ScaleArgs {
     /// Number of validators, from MIN_NODES to MAX_NODES.
     #[arg(required_unless_present = "observers", conflicts_with = "observers")]
     #[arg(id = "validators", value_name = "VALIDATORS")]
-    pub target_validator_count: Option<usize>,
+    target_validator_count: Option<usize>,
     /// Set the minimum number of observers instead, regardless of load, from MIN_OBSERVERS to MAX_OBSERVERS.
     #[arg(id = "observers", value_name = "OBSERVERS", long = "observers")]
-    pub min_observer_count: Option<usize>,
-    /// The registry.
+    min_observer_count: Option<usize>,
     #[command(flatten)]
-    pub operation_options: A,
-}
-
-impl<A: Args> ScaleArgs<A> {
-    pub(crate) async fn send(&self, registry: &RegistryClient) -> anyhow::Result<Notice> {
-        let request = ScaleRequest {
-            target_validator_count: self.target_validator_count,
-            min_observer_count: self.min_observer_count,
-        };
-        post_command(registry, "/scale", Some(json!(request))).await
-    }
+    operation_options: VerbArgs,
 }
 
 /// Sets the number of validators or observers, and waits until the chain has it.
 ///
 /// # Errors
 /// When the registry refuses, or the result is not in force in time.
-pub async fn run(args: ScaleArgs<VerbArgs>, sources: &SettingSources) -> anyhow::Result<ExitCode> {
+pub async fn run(args: ScaleArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let operation = ChainOperation::new(&args.operation_options, sources)?;
-    let decision = args.send(&operation.registry).await?;
+    let request = ScaleRequest {
+        target_validator_count: args.target_validator_count,
+        min_observer_count: args.min_observer_count,
+    };
+    let decision = post_command(&operation.registry, "/scale", Some(json!(request))).await?;
+
     let progress = |status: &StatusResponse| match args.target_validator_count {
         Some(wanted) => validator_progress(status, wanted),
         None => observer_progress(status, args.min_observer_count.unwrap_or_default()),

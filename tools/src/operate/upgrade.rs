@@ -2,10 +2,13 @@
 
 use std::{path::Path, process::ExitCode, time::Duration};
 
-use anyhow::Context;
-use axolotl_client::{options, output, registry::RegistryClient};
-use axolotl_common::registry_api::{
-    Notice, RuntimeInfo, StatusResponse, UpgradePhase, UpgradeRequest,
+use anyhow::{Context, ensure};
+use axolotl_client::{options, output};
+use axolotl_common::{
+    params::OldestRelease,
+    registry_api::{
+        NodeState, NodeStatus, Role, RuntimeInfo, StatusResponse, UpgradePhase, UpgradeRequest,
+    },
 };
 use axolotl_settings::SettingSources;
 use clap::{Args, Subcommand};
@@ -19,29 +22,29 @@ use crate::locate::LocatedChain;
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 pub struct UpgradeArgs {
     #[command(subcommand)]
-    command: Option<UpgradeCommand<VerbArgs, ViewArgs>>,
+    command: Option<UpgradeCommand>,
     #[command(flatten)]
-    start: StartArgs<VerbArgs>,
+    start: StartArgs,
 }
 
 /// Commands about upgrades.
 #[derive(Clone, Debug, Subcommand)]
-pub enum UpgradeCommand<A: Args, V: Args> {
+enum UpgradeCommand {
     /// Start a rolling upgrade; each node keeps its data.
-    Start(StartArgs<A>),
+    Start(StartArgs),
     /// Show the progress of the upgrade.
-    Status(V),
+    Status(ViewArgs),
     /// Pause the upgrade before the next node.
-    Pause(A),
+    Pause(VerbArgs),
     /// Resume a paused upgrade.
-    Resume(A),
+    Resume(VerbArgs),
     /// Roll back all upgraded nodes to the previous release.
-    Abort(A),
+    Abort(VerbArgs),
 }
 
 /// The release that an upgrade rolls out.
 #[derive(Args, Clone, Debug)]
-pub struct StartArgs<A: Args> {
+struct StartArgs {
     /// Path of a binary on the registry's machine, or name of an image.
     #[arg(id = "release", value_name = "RELEASE", required = true)]
     binary_path_or_image: Option<String>,
@@ -53,26 +56,11 @@ pub struct StartArgs<A: Args> {
     #[arg(id = "node_timeout")]
     upgraded_node_vote_timeout: Duration,
     #[command(flatten)]
-    pub(crate) operation_options: A,
-}
-
-impl<A: Args> StartArgs<A> {
-    pub(crate) async fn send(&self, registry: &RegistryClient) -> anyhow::Result<Notice> {
-        let request = UpgradeRequest {
-            target_program_or_image: self
-                .binary_path_or_image
-                .clone()
-                .context("name a release")?,
-            max_unavailable: 1,
-            allow_chain_halt: self.allow_chain_pause,
-            node_must_vote_within_s: self.upgraded_node_vote_timeout.as_secs(),
-        };
-        post_command(registry, "/upgrade", Some(json!(request))).await
-    }
+    operation_options: VerbArgs,
 }
 
 /// Describes the last upgrade.
-pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<String> {
+fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<String> {
     Ok(match &status.latest_upgrade {
         upgrade if is_json => serde_json::to_string_pretty(upgrade)? + "\n",
         Some(upgrade) => format!("{upgrade}\n"),
@@ -83,7 +71,8 @@ pub(crate) fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<Str
 /// Starts, shows or changes an upgrade.
 ///
 /// # Errors
-/// When the registry refuses, or the upgrade is rolled back, halts or does not end in time.
+/// When a node is too old for a rolling upgrade, the registry refuses, or the upgrade is rolled
+/// back, halts or does not end in time.
 pub async fn run(args: UpgradeArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let (flags, path, goal) = match args.command.unwrap_or(UpgradeCommand::Start(args.start)) {
         UpgradeCommand::Start(args) => return start(&args, sources).await,
@@ -103,32 +92,68 @@ pub async fn run(args: UpgradeArgs, sources: &SettingSources) -> anyhow::Result<
         .await
 }
 
-async fn start(args: &StartArgs<VerbArgs>, sources: &SettingSources) -> anyhow::Result<ExitCode> {
+async fn start(args: &StartArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let operation = ChainOperation::new(&args.operation_options, sources)?;
-    let mut args = args.clone();
-
     let status = operation.registry.status().await?;
+    ensure_no_old_nodes(&status)?;
+
+    let mut release = args
+        .binary_path_or_image
+        .clone()
+        .context("name a release")?;
     let runs_processes = status
         .nodes
         .values()
         .any(|node| matches!(node.runtime, Some(RuntimeInfo::Process { .. })));
-    if let (LocatedChain::Local(_), Some(release)) =
-        (&operation.chain, &mut args.binary_path_or_image)
-        && runs_processes
-    {
+    if runs_processes && matches!(operation.chain, LocatedChain::Local(_)) {
         // The release is the path of a binary. Make it absolute, because the registry has another
         // working directory.
-        *release = std::path::absolute(Path::new(&sources.expand(release).0))?
+        release = std::path::absolute(Path::new(&sources.expand(&release).0))?
             .to_string_lossy()
             .into_owned();
     }
 
-    let decision = args.send(&operation.registry).await?;
+    let request = UpgradeRequest {
+        target_program_or_image: release,
+        max_unavailable: 1,
+        allow_chain_halt: args.allow_chain_pause,
+        node_must_vote_within_s: args.upgraded_node_vote_timeout.as_secs(),
+    };
+    let decision = post_command(&operation.registry, "/upgrade", Some(json!(request))).await?;
     operation
         .finish(&[decision], |status| {
             progress(status, UpgradePhase::Completed)
         })
         .await
+}
+
+/// Fails if a node runs a release that is too old. Such a release cannot open the data directory of an
+/// upgraded node, so a failed upgrade could not be rolled back.
+fn ensure_no_old_nodes(status: &StatusResponse) -> anyhow::Result<()> {
+    let old_nodes: Vec<String> = status
+        .nodes
+        .values()
+        .filter(|node| is_too_old(node))
+        .map(|node| format!("{} ({})", node.id, node.software_version))
+        .collect();
+
+    let oldest = OldestRelease::OLDEST_SUPPORTED;
+    ensure!(
+        old_nodes.is_empty(),
+        "a rolling upgrade needs release {oldest} or later on every node, but these are older: {}; nothing was changed. Upgrade to {oldest} \
+         first, with the program of {oldest}. Or back up, stop the whole chain, and start this release on its data (docs/upgrades.md)",
+        old_nodes.join(", ")
+    );
+    Ok(())
+}
+
+fn is_too_old(node: &NodeStatus) -> bool {
+    // The versions of a node that has not registered yet are placeholders.
+    let has_registered = !node.software_version.is_empty();
+    // The record of a drained node keeps the release that the node last ran.
+    let has_left = node.state == NodeState::Stopped && node.role != Role::Validator;
+
+    has_registered && !has_left && node.supported_versions.is_too_old()
 }
 
 fn progress(status: &StatusResponse, goal: UpgradePhase) -> ChangeProgress {

@@ -30,6 +30,7 @@ use axolotl_service::{
 };
 use axolotl_settings::SettingSources;
 use axolotl_storage::genesis_file::is_large;
+use axolotl_userfile::time::format_duration;
 use clap::Args;
 use reqwest::StatusCode;
 use rustix::process::geteuid;
@@ -49,7 +50,6 @@ pub struct BackUpArgs {
     /// File whose first line is the password of the backup.
     #[arg(long, value_name = "FILE")]
     pub password_file: PathBuf,
-    /// The registry.
     #[command(flatten)]
     pub registry_access: OperatorArgs,
 }
@@ -211,7 +211,7 @@ pub async fn restore(
          refuse it until it takes over. Only if the old registry is permanently lost, run `axolotl \
          registry take-over`.\n",
         data_dir.display(),
-        axolotl_userfile::time::format_duration(age)
+        format_duration(age)
     ))
 }
 

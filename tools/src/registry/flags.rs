@@ -79,7 +79,6 @@ impl TokenArgs {
 pub struct OperatorArgs {
     #[command(flatten)]
     local: LocalArgs,
-    /// Address and port.
     #[command(flatten)]
     pub registry_address: HealthArgs,
     /// A registry on another machine, or its replicas.
@@ -113,7 +112,7 @@ pub struct SecretArgs {
 pub struct RemoteArgs {
     /// Registry URL, or those of its replicas, comma-separated. AXOLOTL_REGISTRY or REGISTRY_URL is used instead if no
     /// registry is active in the data directory, and --addr and --port have their defaults.
-    #[arg(long, alias = "registry-url", value_name = "URL")]
+    #[arg(long, value_name = "URL")]
     pub registry: Option<RegistryUrls>,
     /// The variable of the command line tools.
     #[arg(long = "registry-of-tools", env = "AXOLOTL_REGISTRY", hide = true)]

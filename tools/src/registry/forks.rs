@@ -27,7 +27,6 @@ pub struct ForksArgs {
     /// Cancel the activation, whether it is scheduled or still proposed.
     #[arg(long, conflicts_with = "fork")]
     pub cancel: bool,
-    /// The registry.
     #[command(flatten)]
     pub registry_access: OperatorArgs,
 }

@@ -23,7 +23,6 @@ pub enum OwnersCommand {
         #[arg(long = "owner", required = true, value_name = "NAME,KEY,VALIDATOR")]
         #[arg(value_parser = axolotl_genesis::read_founder)]
         owners: Vec<FoundingOwner>,
-        /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },
@@ -36,7 +35,6 @@ pub enum OwnersCommand {
         /// Number of its seats.
         #[arg(long, default_value_t = 1, value_name = "COUNT")]
         seats: u8,
-        /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },
@@ -44,7 +42,6 @@ pub enum OwnersCommand {
     Remove {
         /// Name of the owner.
         name: OwnerName,
-        /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },
@@ -54,7 +51,6 @@ pub enum OwnersCommand {
         name: OwnerName,
         /// The new public owner key.
         key: PublicKey,
-        /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },
@@ -64,7 +60,6 @@ pub enum OwnersCommand {
         name: OwnerName,
         /// Number of its seats afterwards.
         seats: u8,
-        /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },
@@ -74,7 +69,6 @@ pub enum OwnersCommand {
         from: OwnerName,
         /// The owner who gains it.
         to: OwnerName,
-        /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },
@@ -84,7 +78,6 @@ pub enum OwnersCommand {
         /// crash, or byzantine: the registry's operator cannot fork the chain, but few validator sets recover a quorum automatically.
         #[arg(value_parser = value::choice(FaultModel::NAMES))]
         model: FaultModel,
-        /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },

@@ -57,7 +57,6 @@ If it is interrupted, run it again.")]
         /// Where the store goes.
         #[arg(long, value_enum)]
         to: RegistryStoreLocation,
-        /// The store.
         #[command(flatten)]
         args: StoreCommandArgs,
     },

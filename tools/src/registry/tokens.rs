@@ -23,7 +23,6 @@ pub enum TokensCommand {
         /// Print JSON.
         #[arg(long)]
         json: bool,
-        /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },
@@ -37,7 +36,6 @@ pub enum TokensCommand {
         /// The token must be used within this time.
         #[arg(long, default_value = "1day", value_parser = user_file::value::duration)]
         valid_for: Duration,
-        /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },
@@ -45,13 +43,11 @@ pub enum TokensCommand {
     Revoke {
         /// The token, without its secret.
         id: TokenId,
-        /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },
     /// Replace the join token and invalidate the old one.
     Rotate {
-        /// The registry.
         #[command(flatten)]
         operator: OperatorArgs,
     },

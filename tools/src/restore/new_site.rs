@@ -166,7 +166,7 @@ impl NewSite<'_> {
         let has_same_epoch = self.new_epoch.is_none_or(|epoch| epoch == record.number.0);
         ensure!(
             has_same_base && has_same_size && has_same_epoch,
-            "there is an unfinished restart from another block, or with another --nodes or epoch. Repeat that command, or discard it with `{}`",
+            "there is an unfinished restart from another block, or with another --nodes or --epoch. Repeat that command, or discard it with `{}`",
             staging.discard_command()
         );
 

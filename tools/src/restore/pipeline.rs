@@ -39,7 +39,6 @@ use crate::{
     local::{Environment, old_site},
     operate::ask,
     settings::{ProcessSettings, report},
-    snapshot::restart::confirm_loss,
     up::{StartupOptions, check, keys::probe_authority_command, staging::StagingDir},
 };
 
@@ -57,10 +56,8 @@ pub(super) struct PlannedRestore<'a> {
 }
 
 /// What is left to do once the data is in place.
-#[derive(Default)]
 pub(super) struct PreparedRestore {
-    /// `None` if the command made no plan, because it only finished an interrupted restart.
-    pub(super) report: Option<RestoreReport>,
+    pub(super) report: RestoreReport,
     /// What the registry must be asked for once it runs.
     pub(super) recovery_to_request: Option<RecoveryDecision>,
     /// The older blocks to deliver once the chain runs.
@@ -70,8 +67,9 @@ pub(super) struct PreparedRestore {
 impl From<RestoreReport> for PreparedRestore {
     fn from(report: RestoreReport) -> Self {
         Self {
-            report: Some(report),
-            ..Self::default()
+            report,
+            recovery_to_request: None,
+            old_blocks_to_deliver: None,
         }
     }
 }
@@ -131,15 +129,8 @@ impl PlannedRestore<'_> {
 
     /// Fails unless the operator gives every required consent, by a flag or when asked.
     fn obtain_consents(&self) -> anyhow::Result<()> {
-        match self.target {
-            RestoreTarget::Claims(_) => return claims::check_consents(self.args),
-            RestoreTarget::EmptyHome(_) => {
-                return Ok(confirm_loss(
-                    self.args.accept_data_loss,
-                    self.plan.last_kept_block.height,
-                )?);
-            }
-            _ => {}
+        if matches!(self.target, RestoreTarget::Claims(_)) {
+            return claims::check_consents(self.args);
         }
 
         let mut missing = self.required_consents();
@@ -377,29 +368,20 @@ pub(super) async fn run(
     settings: &mut ProcessSettings,
     environment: &Environment,
 ) -> anyhow::Result<PreparedRestore> {
-    let startup = target.startup(args, settings, environment)?;
+    let startup = args.startup(&mut settings.clone(), environment.clone())?;
     let staging = StagingDir::of(&args.site)?;
     let site = target.open(args, &startup, &staging, &settings.sources)?;
 
     // If an earlier run was interrupted while moving its staged data into place, finish that move
-    // first. Otherwise the inspection of the disks below would see a mix of old and new data.
+    // first. Otherwise the inspection of the disks below would see a mix of old and new data. The
+    // plan then recognises that the restart is done, so that only the old blocks are left to restore.
     if staging.is_ready() {
         ensure!(
             !target.leaves_site_unchanged(args),
             "an interrupted restore is moving its data into place; `axolotl restore` finishes it"
         );
         output::note("Finishing an interrupted restore …");
-        let was_restart = staging.staged_restart_record()?.is_some();
         site.publish(&staging, &startup, &settings.sources)?;
-
-        // Only `up --from-snapshot` returns here. The other commands go on to make a plan, which
-        // recognises that the restart is done, so that only the old blocks are left to restore.
-        if was_restart && matches!(target, RestoreTarget::EmptyHome(_)) {
-            output::note(
-                "If `axolotl status` then reports missing history, run `axolotl restore` with this backup.",
-            );
-            return Ok(PreparedRestore::default());
-        }
     }
 
     // Find the site's registry and the backup, and the settings that each of them has saved.
@@ -445,7 +427,8 @@ pub(super) async fn run(
                 &mut merged.sources,
             )?;
         }
-        anyhow::Ok((target.startup(args, &merged, environment)?, merged))
+        let startup = args.startup(&mut merged.clone(), environment.clone())?;
+        anyhow::Ok((startup, merged))
     };
 
     // Find out which disks, backups and registry databases survive. Reading the disks may need a
@@ -476,16 +459,13 @@ pub(super) async fn run(
         history_sources,
     };
 
-    // Show the plan, except in `up --from-snapshot`, whose output describes the running chain.
     let mut report = RestoreReport::new(
         &restore.survey,
         &restore.plan,
         &restore.history_sources,
         restore.consent_flags(),
     );
-    if !matches!(target, RestoreTarget::EmptyHome(_)) {
-        report.show(args.output.json)?;
-    }
+    report.show(args.output.json)?;
 
     // Unpacking leaves the site unchanged, so it needs none of the remaining steps.
     if let RestoreTarget::UnpackDirectory(directory) = target {
@@ -533,7 +513,7 @@ pub(super) async fn run(
     // blocks only if this command goes on to start the chain.
     let history = target.starts_chain().then(|| deferred.open(&restore));
     Ok(PreparedRestore {
-        report: Some(report),
+        report,
         recovery_to_request: decision,
         old_blocks_to_deliver: history.map(|history| history.with_work_directory(work_dir)),
     })

@@ -11,8 +11,8 @@ use std::cmp::Reverse;
 use anyhow::{Context, bail, ensure};
 use axolotl_archive::{ArchivedTimeline, TimelineId};
 use axolotl_chain::ChainEndSummary;
-use axolotl_client::output;
-use axolotl_common::{Epoch, Frontier, FrontierGap, Height};
+use axolotl_client::output::{self, UsageError};
+use axolotl_common::{Epoch, Frontier, FrontierGap, Height, membership::MAX_EPOCH_STEP};
 
 use super::{
     RestoreArgs,
@@ -54,6 +54,44 @@ impl RestorePlan {
         }
     }
 
+    /// Gives a restart the epoch that the operator has chosen. `highest` is the highest epoch that
+    /// survives.
+    fn choose_epoch(&mut self, epoch: Epoch, highest: Epoch) -> Result<(), UsageError> {
+        let refuse = |cause: String| Err(UsageError(format!("--epoch {epoch}: {cause}")));
+
+        // A repeated command must finish its restart, and cannot give it another epoch.
+        if let Some(restart) = self.restart_to_finish {
+            if epoch == restart.created_timeline {
+                return Ok(());
+            }
+            return refuse(format!(
+                "the chain has already restarted from this block. {}",
+                restart.how_to_abandon()
+            ));
+        }
+        if self.procedure != RestoreProcedure::Restart {
+            return refuse(
+                "this restore needs no restart; omit the flag, and see the plan with --dry-run"
+                    .to_owned(),
+            );
+        }
+
+        // A number that is used again would name two validator sets, and nodes refuse a record that
+        // skips too many numbers.
+        let base_epoch = self.last_kept_block.next_block_epoch;
+        let allowed = highest.max(base_epoch).0 + 1..=base_epoch.0 + MAX_EPOCH_STEP;
+        if !allowed.contains(&epoch.0) {
+            return refuse(format!(
+                "expected a number from {} to {}",
+                allowed.start(),
+                allowed.end()
+            ));
+        }
+
+        self.new_epoch = Some(epoch);
+        Ok(())
+    }
+
     /// Returns the disk that has the state of a restart, unless that comes from the backup.
     pub(super) fn state_disk(&self) -> Option<&SurvivingDisk> {
         match &self.state_source {
@@ -92,6 +130,17 @@ impl ChainRestartFlags {
 
 /// Makes the plan, and verifies the part of the backup that the plan needs.
 pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Result<RestorePlan> {
+    let mut plan = plan_with_default_epoch(survey, args)?;
+    if let Some(epoch) = args.new_epoch {
+        plan.choose_epoch(Epoch(epoch), survey.highest_epoch())?;
+    }
+    Ok(plan)
+}
+
+fn plan_with_default_epoch(
+    survey: &mut RestoreSurvey,
+    args: &RestoreArgs,
+) -> anyhow::Result<RestorePlan> {
     let flags = ChainRestartFlags {
         timeline: args.restart_from_timeline,
         height: args.restart_from_height.map(Height),
@@ -124,14 +173,7 @@ pub(super) fn make(survey: &mut RestoreSurvey, args: &RestoreArgs) -> anyhow::Re
         return Ok(plan);
     }
 
-    // Only the plan of a restart has a new epoch, which the operator may override.
-    let mut plan = plan_new_restore(survey, flags, candidates)?;
-    if let Some(epoch) = args.new_epoch
-        && plan.new_epoch.is_some()
-    {
-        plan.new_epoch = Some(Epoch(epoch));
-    }
-    Ok(plan)
+    plan_new_restore(survey, flags, candidates)
 }
 
 /// Returns the newest position among the site's own disks.

@@ -5,6 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use axolotl_chain::ChainEndSummary;
 use axolotl_client::{output, table};
 use axolotl_common::{BlockRanges, Epoch, Hash, Height, Origin, authority::OfflineKeys};
+use axolotl_userfile::time::format_duration;
 use serde::Serialize;
 
 use super::{
@@ -217,15 +218,6 @@ impl RestoreReport {
         error
     }
 
-    /// Returns the outcome of a restart in one line.
-    pub(super) fn restart_summary(&self) -> String {
-        format!(
-            "The chain continues above block {} in epoch {}. Take new backups, and wipe old disks that reappear.",
-            self.last_kept_block.height,
-            self.new_epoch_after_restart.unwrap_or_default()
-        )
-    }
-
     /// Describes the blocks that the plan gives up.
     fn describe_loss(&self) -> String {
         if self
@@ -339,7 +331,7 @@ impl RestoreReport {
             "{} at {} ({} ago)",
             self.last_kept_block.height,
             self.last_kept_block.block_time,
-            axolotl_userfile::time::format_duration(age)
+            format_duration(age)
         );
 
         let mut lines = vec![

@@ -1,6 +1,6 @@
 //! The targets of a restore: where it puts the chain.
 //!
-//! All restoring commands run the same pipeline, and differ only in their target.
+//! All restores run the same pipeline, and differ only in their target.
 
 use std::{
     fs,
@@ -16,12 +16,7 @@ use tempfile::TempDir;
 
 use super::{RestoreArgs, claims::MountedVolumeClaims, site::LockedSite};
 use crate::{
-    local::{
-        Environment,
-        home::{ChainHome, WORK},
-        members,
-    },
-    settings::ProcessSettings,
+    local::home::WORK,
     up::{StartupOptions, staging::StagingDir},
 };
 
@@ -33,8 +28,6 @@ pub(super) enum RestoreTarget {
     /// `restore --no-start`: like `Site`, but always a restart, and nothing is started. The
     /// operator moves the new data directories to other machines.
     StoppedSite,
-    /// `up --from-snapshot`: an empty home, which is started with the caller's settings alone.
-    EmptyHome(Box<StartupOptions>),
     /// `restore --claims`: the volumes that the Helm chart or the playbooks provide. The caller's
     /// settings must protect the chain as the saved ones did.
     Claims(MountedVolumeClaims),
@@ -43,22 +36,9 @@ pub(super) enum RestoreTarget {
 }
 
 impl RestoreTarget {
-    /// Returns the parameters with which the site is, or would be, started under these settings.
-    pub(super) fn startup(
-        &self,
-        args: &RestoreArgs,
-        settings: &ProcessSettings,
-        environment: &Environment,
-    ) -> anyhow::Result<StartupOptions> {
-        match self {
-            Self::EmptyHome(startup) => Ok(StartupOptions::clone(startup)),
-            _ => args.startup(&mut settings.clone(), environment.clone()),
-        }
-    }
-
     /// Returns whether the command starts the chain, and stays to deliver its history.
     pub(super) fn starts_chain(&self) -> bool {
-        matches!(self, Self::Site | Self::EmptyHome(_))
+        matches!(self, Self::Site)
     }
 
     /// Returns whether the site gets the settings of the backup and of its surviving registry.
@@ -95,17 +75,7 @@ impl RestoreTarget {
             _ => {}
         }
 
-        let site = LockedSite::open(startup, sources, self.leaves_site_unchanged(args))?;
-
-        // Skip the emptiness check if staged data is marked as ready: an interrupted restore may
-        // already have moved part of that data into the home directory.
-        if let Some(home) = site.home()
-            && matches!(self, Self::EmptyHome(_))
-            && !staging.is_ready()
-        {
-            ensure_holds_no_chain(home)?;
-        }
-        Ok(site)
+        LockedSite::open(startup, sources, self.leaves_site_unchanged(args))
     }
 
     /// Returns whether the command changes nothing in the site.
@@ -141,16 +111,4 @@ impl RestoreTarget {
 
 fn parent_of(directory: &Path) -> std::io::Result<PathBuf> {
     Ok(std::path::absolute(directory)?.with_file_name(""))
-}
-
-fn ensure_holds_no_chain(home: &ChainHome) -> anyhow::Result<()> {
-    ensure!(
-        !home.join("nodes").exists()
-            && !home.join("registry").exists()
-            && members::of_home(home).is_empty(),
-        "{0} already holds a chain. Try `axolotl restore --home {0}` first, which uses what survives there. To restart from the \
-         snapshot anyway, stop that chain with `axolotl down` and choose another --home",
-        home.quoted()
-    );
-    Ok(())
 }

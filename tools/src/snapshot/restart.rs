@@ -179,7 +179,7 @@ pub(crate) fn read_chain(path: &Path, password: &KeyPasswordArgs) -> anyhow::Res
 }
 
 /// Fails unless the operator accepted the loss of the blocks above `base`.
-pub(crate) fn confirm_loss(is_accepted: bool, base: Height) -> Result<(), UsageError> {
+fn confirm_loss(is_accepted: bool, base: Height) -> Result<(), UsageError> {
     if is_accepted {
         return Ok(());
     }

@@ -12,7 +12,7 @@ use axolotl_client::{
 };
 use axolotl_common::registry_api::Notice;
 use axolotl_service::{http_client::TlsTrust, url_secrets};
-use reqwest::{Client, Response, StatusCode, Url};
+use reqwest::{Client, Response, Url};
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
 
@@ -80,7 +80,7 @@ impl GatewayStatus {
         timeout: Duration,
     ) -> anyhow::Result<Option<Self>> {
         let settings = match registry.fetch("/dashboard/settings.json").await {
-            // Earlier releases lack the route.
+            // A refusal says nothing about the gateway, and must not hide the registry's status.
             Err(error) if error.is::<RegistryRefusal>() => return Ok(None),
             fetched => fetched?.json::<DashboardSettings>(),
         };
@@ -128,13 +128,6 @@ impl GatewayStatus {
 
         let http = client_with_token(TlsTrust::Everybody, None, timeout)?;
         let (url, response) = get_local(&http, address, NODE_READINESS_PATH).await;
-
-        // Earlier releases have only the ordinary probe.
-        let is_path_unknown =
-            matches!(&response, Ok(response) if response.status() == StatusCode::NOT_FOUND);
-        if is_path_unknown {
-            return Ok(status);
-        }
         Ok(Self::new(&http, url.trim_end_matches(NODE_READINESS_PATH), response).await)
     }
 
@@ -174,7 +167,7 @@ impl GatewayStatus {
 
         let self_status = match state {
             GatewayState::Unreachable => GatewaySelfStatus::default(),
-            // Earlier releases lack the route.
+            // A proxy in front of the gateway may pass on only the probe.
             _ => fetch_self_status(http, url).await.unwrap_or_default(),
         };
         Self {

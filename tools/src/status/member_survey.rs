@@ -10,7 +10,7 @@ mod render;
 mod tests;
 
 use axolotl_common::{
-    health::node::{NodeFault, conditions_of},
+    health::node::NodeFault,
     registry_api::{HealthCondition, NodeSelfStatus},
 };
 use axolotl_registry_core::features::health::conditions::{ChainFault, raise};
@@ -82,15 +82,22 @@ pub(crate) fn is_of_member(status: &NodeSelfStatus) -> bool {
 }
 
 fn conditions_of_node(node: &NodeAnswer) -> Vec<HealthCondition> {
-    let Some(status) = &node.status else {
+    let no_status = |cause: &str| {
         let fault = NodeFault::NoStatus {
             url: node.url.clone(),
-            cause: node.error.clone().unwrap_or_default(),
+            cause: cause.to_owned(),
         };
-        return vec![fault.raise()];
+        vec![fault.raise()]
     };
 
-    let mut found = conditions_of(status);
+    let Some(status) = &node.status else {
+        return no_status(node.error.as_deref().unwrap_or_default());
+    };
+    // A node that says nothing about its health must not pass a check.
+    let Some(mut found) = status.conditions.clone() else {
+        return no_status("its answer has no health conditions");
+    };
+
     for condition in &mut found {
         condition.affected_node.clone_from(&status.node_id);
     }

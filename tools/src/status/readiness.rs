@@ -16,7 +16,7 @@ pub(super) fn faults(
     gateway: Option<&GatewayStatus>,
     check: StatusCheckStrictness,
 ) -> Vec<Notice> {
-    let mut raised = conditions::of(status);
+    let mut raised = status.health_conditions.clone();
 
     if let Some(gateway) = gateway {
         if !gateway.is_ready() {

@@ -35,7 +35,7 @@ impl ReadyChain {
         let lacks_earlier_blocks = !has_history_url && !self.status.genesis_height.is_zero();
 
         // A restore gets no such note, because it also takes settings from its backup.
-        if self.has_started_anything && !args.is_restore() && lacks_earlier_blocks {
+        if self.has_started_anything && !args.is_restore && lacks_earlier_blocks {
             output::note(&format!(
                 "Note: without HISTORY_URL, blocks and receipts before block {} are not served. Put it in a file for --config, \
                  which later starts remember, and restart the chain (docs/migration.md).",

@@ -9,7 +9,6 @@ mod advice;
 mod chain;
 pub(crate) mod check;
 pub(crate) mod docker;
-pub(crate) mod from_snapshot;
 pub(crate) mod keys;
 mod liveness;
 mod prune;
@@ -40,8 +39,8 @@ use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::docker::images::{BuildImagesArgs, run as build_images};
+use self::start::StartedProcessChain;
 pub(crate) use self::startup::{RestoreStartOverrides, StartupOptions};
-use self::{from_snapshot::FromSnapshotArgs, start::StartedProcessChain, startup::StartingCommand};
 use crate::{
     local::{
         Environment, SiteArgs,
@@ -58,7 +57,7 @@ pub struct UpArgs {
     /// Where the chain runs.
     #[command(flatten)]
     pub site: SiteArgs,
-    /// Validators of a new chain, 1 to 10 [default: 4, or as many as in the snapshot]. Four tolerate one failure.
+    /// Validators of a new chain, 1 to 10 [default: 4]. Four tolerate one failure.
     #[arg(long = "nodes", value_name = "N", value_parser = clap::value_parser!(u8).range(1..=10))]
     #[arg(id = "nodes")]
     validator_count: Option<u8>,
@@ -71,12 +70,12 @@ pub struct UpArgs {
     #[arg(id = "genesis")]
     genesis_template_file: Option<PathBuf>,
     /// Chain ID of a new development chain, such as 31337 [default: DEV_CHAIN_ID, or 7777].
-    #[arg(long, value_name = "ID", conflicts_with = "from_snapshot")]
+    #[arg(long, value_name = "ID")]
     #[arg(value_parser = value::within("a chain ID", 1..=MAX_CHAIN_ID))]
     chain_id: Option<u64>,
     /// Put a CREATE2 deployer and Multicall3 at their usual addresses into the genesis of a new chain.
     /// With `multicall3`, the deployer's address stays free for its keyless deployment, which Foundry needs.
-    #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true", conflicts_with = "from_snapshot")]
+    #[arg(long, value_name = "WHICH", num_args = 0..=1, default_missing_value = "true")]
     standard_contracts: Option<String>,
     /// Run in the background and return once the chain accepts transactions; stop it with `axolotl down`.
     #[arg(long)]
@@ -115,16 +114,6 @@ pub struct UpArgs {
     output: OutputArgs,
     #[command(flatten)]
     colour: ColourArgs,
-    #[command(flatten)]
-    pub(crate) snapshot_restart: FromSnapshotArgs,
-}
-
-impl UpArgs {
-    /// Returns whether the chain is to be restarted from a snapshot, which
-    /// [`restore`](crate::restore::from_snapshot) carries out.
-    pub fn restarts(&self) -> bool {
-        self.snapshot_restart.from_snapshot.is_some()
-    }
 }
 
 impl Service for UpArgs {
@@ -220,16 +209,14 @@ pub(crate) async fn launch(
     }
 
     let home = args.site.home()?;
-    // A restart from a snapshot has already recorded its number of validators in the home.
-    let restored_validators = home
-        .initial_validator_count()
-        .filter(|_| args.starting_command == StartingCommand::FromSnapshot);
-    let nodes = args
-        .validator_count
-        .or(restored_validators.and_then(|count| count.try_into().ok()));
     report(
         &args.role_settings.findings,
-        check::faults(settings, &args.site, &args.role_settings, nodes)?,
+        check::faults(
+            settings,
+            &args.site,
+            &args.role_settings,
+            args.validator_count,
+        )?,
     )?;
 
     let values = settings::Role::SERVICES

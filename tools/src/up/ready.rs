@@ -12,6 +12,7 @@ use axolotl_common::{
     registry_api::{NodeState, RecoveryPhase, Role as NodeRole, StatusResponse},
 };
 use axolotl_registry_core::features::health::conditions::has_target_nodes;
+use axolotl_userfile::time::format_duration;
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -59,7 +60,7 @@ pub(super) async fn wait(
 ) -> anyhow::Result<(StatusResponse, String)> {
     let started_at = Instant::now();
     let mut reported_problems = BTreeSet::new();
-    if args.is_restored() {
+    if args.is_restore {
         // The takeover warning is expected after a restore, so do not print it while waiting.
         reported_problems.insert(TAKE_OVER_NEEDED.to_owned());
     }
@@ -85,7 +86,7 @@ pub(super) async fn wait(
             // next and itself reports the blocks that it lacks.
             status
                 .warnings
-                .retain(|warning| !args.is_restored() || warning.code != HISTORY_MISSING);
+                .retain(|warning| !args.is_restore || warning.code != HISTORY_MISSING);
             for warning in &status.warnings {
                 if let Some(remedy) = advice::for_obstacle(home, warning) {
                     bail!("{} ({}).\n{remedy}", warning.message, warning.code);
@@ -94,8 +95,7 @@ pub(super) async fn wait(
 
             // Do not give up at once: validators whose consensus logs seem to lack votes clear each
             // other as soon as all are up.
-            let may_advise_restore =
-                !args.is_restore() && started_at.elapsed() >= UNFIT_GRACE_PERIOD;
+            let may_advise_restore = !args.is_restore && started_at.elapsed() >= UNFIT_GRACE_PERIOD;
             if may_advise_restore
                 && let Some(recovery) = &status.recovery
                 && let Some(advice) = recovery
@@ -114,7 +114,7 @@ pub(super) async fn wait(
             let has_enough_nodes = if needs_take_over(status) {
                 // No missing node is replaced before a takeover, so do not wait for any. After a
                 // restore, wait for the warning to pass: new validators need no takeover.
-                !args.is_restored()
+                !args.is_restore
             } else {
                 has_target_nodes(status, |_| false)
             };
@@ -281,7 +281,7 @@ fn timeout_text(
     status: Option<&StatusResponse>,
     problems: &[(String, String)],
 ) -> String {
-    let timeout = axolotl_userfile::time::format_duration(args.startup_timeout);
+    let timeout = format_duration(args.startup_timeout);
     let mut lines = vec![format!("not ready after {timeout}:")];
     lines.extend(status.map(|status| format!("  {}", progress(status))));
     lines.extend(problems.iter().map(|(_, text)| format!("  {text}")));

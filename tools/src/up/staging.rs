@@ -18,6 +18,7 @@ use anyhow::{bail, ensure};
 use axolotl_client::output;
 use axolotl_common::{NodeId, SignedRecord};
 use axolotl_files::{At, create_private_dir, sync_dir, write_atomic};
+use axolotl_userfile::time::format_rfc3339_millis;
 
 use super::StartupOptions;
 use crate::{
@@ -81,7 +82,7 @@ impl StagingDir {
     /// Commits to moving the staged data into place. The marker file holds the current time, which
     /// names the directory that receives the replaced data.
     pub(crate) fn mark_ready(&self) -> anyhow::Result<()> {
-        let time = axolotl_userfile::time::format_rfc3339_millis(SystemTime::now());
+        let time = format_rfc3339_millis(SystemTime::now());
         Ok(write_atomic(
             &self.0.join(READY),
             time.replace(['-', ':'], "").as_bytes(),
@@ -113,7 +114,7 @@ impl StagingDir {
             .find(|directory| !has_registry && directory.exists());
         if let Some(leftover) = leftover {
             bail!(
-                "{0} holds an unfinished restart: repeat `axolotl restore …` or `axolotl up --from-snapshot …`, or discard it with `rm -r {0}`",
+                "{0} holds an unfinished restart: repeat `axolotl restore …`, or discard it with `rm -r {0}`",
                 quoted(&leftover.to_string_lossy())
             );
         }

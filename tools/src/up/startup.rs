@@ -27,16 +27,6 @@ const ANY_PORT: u16 = 0;
 /// The settings for the ports of nodes.
 const NODE_PORT_SETTINGS: [&str; 3] = ["P2P_PORT_BASE", "HTTP_PORT_BASE", "RPC_PORT_BASE"];
 
-/// The command that starts the chain.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StartingCommand {
-    Up,
-    /// `up --from-snapshot`, whose `--genesis` is a finished genesis document, not a template.
-    FromSnapshot,
-    /// `restore`, which also carries out a takeover or recovery.
-    Restore,
-}
-
 /// What a restore changes about the start that the settings describe.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RestoreStartOverrides {
@@ -51,13 +41,15 @@ pub(crate) struct RestoreStartOverrides {
 #[derive(Clone, Debug)]
 pub(crate) struct StartupOptions {
     pub(crate) site: SiteArgs,
-    pub(super) starting_command: StartingCommand,
-    pub(crate) validator_count: Option<u8>,
+    /// Whether `axolotl restore` starts the chain. The start is then complete only once the
+    /// registry heals again, and old blocks may be missing.
+    pub(super) is_restore: bool,
+    pub(super) validator_count: Option<u8>,
     pub(super) spare_count: Option<u8>,
-    pub(crate) genesis_path: Option<PathBuf>,
+    pub(super) genesis_path: Option<PathBuf>,
     chain_id: Option<u64>,
     standard_contracts: Option<String>,
-    pub(crate) is_detached: bool,
+    pub(super) is_detached: bool,
     pub(super) is_silent: bool,
     pub(super) gateway_port: u16,
     pub(super) registry_port: u16,
@@ -75,7 +67,7 @@ pub(crate) struct StartupOptions {
 
 impl StartupOptions {
     /// Resolves the arguments of `axolotl up`, and adds its flags to the settings.
-    pub(crate) fn from_up_args(
+    pub(super) fn from_up_args(
         args: UpArgs,
         settings: &mut ProcessSettings,
         environment: Environment,
@@ -102,7 +94,7 @@ impl StartupOptions {
 
         let mut startup = Self {
             site: site.clone(),
-            starting_command: StartingCommand::Restore,
+            is_restore: true,
             spare_count: overrides.spare_count,
             genesis_path: None,
             is_detached: true,
@@ -118,11 +110,7 @@ impl StartupOptions {
 
     fn unresolved(args: UpArgs) -> Self {
         Self {
-            starting_command: if args.restarts() {
-                StartingCommand::FromSnapshot
-            } else {
-                StartingCommand::Up
-            },
+            is_restore: false,
             site: args.site,
             validator_count: args.validator_count,
             spare_count: args.spares,
@@ -145,23 +133,9 @@ impl StartupOptions {
 
     /// Returns the genesis template, if one was named.
     pub(super) fn template(&self) -> Option<&Path> {
-        if self.starting_command != StartingCommand::Up {
-            return None;
-        }
         self.genesis_path
             .as_deref()
             .filter(|file| !file.as_os_str().is_empty())
-    }
-
-    /// Returns whether the data was just restored, by `restore` or `up --from-snapshot`. The start
-    /// is then complete only once the registry heals again, and old blocks may be missing.
-    pub(super) fn is_restored(&self) -> bool {
-        self.starting_command != StartingCommand::Up
-    }
-
-    /// Returns whether `axolotl restore` starts the chain.
-    pub(super) fn is_restore(&self) -> bool {
-        self.starting_command == StartingCommand::Restore
     }
 
     /// Applies the flags, which override the settings, and works out the settings of each role.

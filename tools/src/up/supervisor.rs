@@ -134,7 +134,7 @@ impl Supervisor<'_> {
     }
 
     fn may_restart(&self, service: &ChainProcess) -> bool {
-        // The `down` of an earlier release stops the chain without stopping the supervisor.
+        // The supervisor may outlive its chain, as it does when the home is deleted under it.
         if !self.home.path().exists() || self.home.is_stopped() {
             tracing::info!("not restarting the {}: the chain was stopped", service.role);
             return false;

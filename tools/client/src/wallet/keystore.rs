@@ -61,10 +61,7 @@ pub enum KeystoreError {
 pub enum KeystoreFormatFault {
     /// The text is not JSON, or does not have the fields of a keystore.
     #[error("{detail}")]
-    Json {
-        /// The decoder's explanation.
-        detail: String,
-    },
+    Json { detail: String },
     /// The file has another version.
     #[error("it says version {0}")]
     Version(u32),
@@ -73,14 +70,7 @@ pub enum KeystoreFormatFault {
     InitVector,
     /// The parameters of scrypt are invalid.
     #[error("scrypt with n = {n}, r = {r}, p = {p}")]
-    Scrypt {
-        /// Cost.
-        n: u64,
-        /// Block size.
-        r: u32,
-        /// Passes.
-        p: u32,
-    },
+    Scrypt { n: u64, r: u32, p: u32 },
     /// PBKDF2 has no rounds, so anybody can derive the key.
     #[error("PBKDF2 without rounds")]
     NoRounds,
@@ -91,26 +81,13 @@ pub enum KeystoreFormatFault {
 pub enum UnsupportedKeystoreFeature {
     /// The cipher is not supported.
     #[error("cipher {name:?}")]
-    Cipher {
-        /// Name of the cipher.
-        name: String,
-    },
+    Cipher { name: String },
     /// Scrypt would take too much memory or time.
     #[error("scrypt with n = {n}, r = {r}, p = {p} is too costly")]
-    CostlyScrypt {
-        /// Cost.
-        n: u64,
-        /// Block size.
-        r: u32,
-        /// Passes.
-        p: u32,
-    },
+    CostlyScrypt { n: u64, r: u32, p: u32 },
     /// The pseudorandom function of PBKDF2 is not supported.
     #[error("PBKDF2 with {name:?}")]
-    Prf {
-        /// Name of the function.
-        name: String,
-    },
+    Prf { name: String },
     /// PBKDF2 would take too much time.
     #[error("PBKDF2 with {0} rounds is too costly")]
     CostlyPbkdf2(u32),
@@ -197,7 +174,7 @@ impl Serialize for HexBytes {
 impl<'de> Deserialize<'de> for HexBytes {
     fn deserialize<D: serde::Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
         let text = String::deserialize(d)?;
-        hex::decode(text.strip_prefix("0x").unwrap_or(&text))
+        hex::decode(text.trim_prefix("0x"))
             .map(Self)
             .map_err(serde::de::Error::custom)
     }
@@ -274,7 +251,7 @@ impl Keystore {
     /// Returns the address that the file claims; only [`Self::decrypt`] proves it.
     pub fn address(&self) -> Option<Address> {
         let text = self.address.as_deref()?;
-        text.strip_prefix("0x").unwrap_or(text).parse().ok()
+        text.trim_prefix("0x").parse().ok()
     }
 
     /// Decrypts the account.

@@ -219,7 +219,7 @@ fn import(args: &ImportArgs) -> anyhow::Result<()> {
 fn from_key_file(path: &Path) -> anyhow::Result<SigningAccount> {
     let text = secret_text(path)?;
     let trimmed = text.trim();
-    let digits = trimmed.strip_prefix("0x").unwrap_or(trimmed);
+    let digits = trimmed.trim_prefix("0x");
 
     let mut secret = Zeroizing::new([0; 32]);
     let decode_result = hex::decode_to_slice(digits, &mut secret[..]);

@@ -3,6 +3,7 @@ use axolotl_common::{
     Hash, KeyPair, PublicKey,
     registry_api::{NodeSelfStatus, Notice},
 };
+use axolotl_registry_core::features::health::conditions;
 use serde_json::{Value, json};
 
 use super::*;
@@ -38,7 +39,7 @@ fn status() -> Value {
         "target_nodes": 4, "consensus_possible": true, "scale_threshold": 2, "quorum": 3,
         "epoch": 0, "height": 12, "leader": "node1", "recovery": null, "registration": "token",
         "genesis_hash": Hash([7; 32]), "chain_id": 7777, "forming": null, "warnings": [],
-        "plan": [], "decisions": [],
+        "conditions": [], "plan": [], "decisions": [],
         "nodes": {"node1": node(1), "node2": node(2), "node3": node(3), "node4": node(4)}})
 }
 
@@ -121,7 +122,10 @@ fn registry(facts: &mut DoctorObservations) -> &mut RegistryFacts {
 fn set_status(facts: &mut DoctorObservations, pointer: &str, value: Value) {
     let mut status = status();
     *status.pointer_mut(pointer).unwrap() = value;
-    registry(facts).status = Ok(Box::new(registry::read_status(status).unwrap()));
+
+    let mut status = registry::read_status(status).unwrap();
+    status.health_conditions = conditions::evaluate(&status);
+    registry(facts).status = Ok(Box::new(status));
 }
 
 fn node(facts: &mut DoctorObservations) -> &mut NodeSelfStatus {

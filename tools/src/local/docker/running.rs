@@ -66,7 +66,7 @@ fn published_address(ports: &str, container_port_suffix: &str) -> Option<SocketA
 
 /// Returns a client of the registry in a container, with its admin token.
 pub(crate) fn operator(container: &str, address: SocketAddr) -> anyhow::Result<RegistryClient> {
-    let token = docker(&["exec", container, "axolotl-registry", "admin-token"])?;
+    let token = docker(&["exec", container, "axolotl", "registry", "admin-token"])?;
     RegistryClient::new(
         format!("http://{address}").parse()?,
         TlsTrust::System,

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use anyhow::{Context, anyhow, bail, ensure};
+use anyhow::{Context, anyhow, ensure};
 use axolotl_common::params::{
     AccountAddress, AdministratorChanges, MaxBaseFeeMultiple, OldestRelease, Param, ParamsUpdate,
     Wei,
@@ -116,14 +116,11 @@ fn assign(update: &mut ParamsUpdate, param: Param, text: &str) -> anyhow::Result
             roles.accounts_to_grant.sort_by_key(|account| account.0);
             roles.accounts_to_revoke.sort_by_key(|account| account.0);
 
-            match (&roles.accounts_to_grant[..], &roles.accounts_to_revoke[..]) {
-                // Use the field for a single administrator if possible: every release can read it.
-                ([only], []) => update.permissions_administrator = Some(*only),
-                ([], _) => bail!(
-                    "name an account that stays or becomes an administrator too, so that one is certain to remain"
-                ),
-                _ => update.administrator_changes = Some(roles),
-            }
+            ensure!(
+                !roles.accounts_to_grant.is_empty(),
+                "name an account that stays or becomes an administrator too, so that one is certain to remain"
+            );
+            update.administrator_changes = Some(roles);
         }
     }
     Ok(())

@@ -10,6 +10,7 @@ use axolotl_common::registry_api::{
     ChainView, FOLLOWER_LABEL, HealthCondition, NodeSelfStatus, RegistryView,
     StatusCheckStrictness, ValidatorView,
 };
+use axolotl_userfile::time::format_duration;
 
 use super::MemberSurvey;
 use crate::status;
@@ -78,7 +79,7 @@ fn headline(status: &NodeSelfStatus, now: SystemTime) -> String {
     format!(
         "{position}, quorum {}; the last block is {} old",
         view.quorum,
-        axolotl_userfile::time::format_duration(age)
+        format_duration(age)
     )
 }
 
@@ -104,14 +105,7 @@ fn summary(status: &NodeSelfStatus) -> String {
         .and_then(|view| view.node_owner.as_ref())
         .map_or(String::new(), |owner| format!(" of {owner}"));
 
-    let summary = format!("{label}{kind}{owner}, at block {}", status.height);
-    if view.is_some() {
-        return summary;
-    }
-    format!(
-        "{summary}; release {} does not report spares, disks or the registry",
-        status.software_version
-    )
+    format!("{label}{kind}{owner}, at block {}", status.height)
 }
 
 fn proposal_lines(view: &ChainView) -> Vec<String> {

@@ -5,14 +5,14 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// Returns the answer of a validator of release 0.6, with these further fields.
+/// Returns the answer of a healthy validator, with these further fields.
 fn node(number: u8, fields: &Value) -> NodeAnswer {
     let key = KeyPair::from_seed(&[number; 32]).public();
     let mut status = json!({
         "node_id": format!("node{number}"), "public_key": key, "peer_id": key.peer_id(),
-        "volume_id": format!("0x{}", "01".repeat(16)), "incarnation": 1, "version": "0.6.0",
+        "volume_id": format!("0x{}", "01".repeat(16)), "incarnation": 1, "version": "0.7.0",
         "chain_id": 4242, "height": 12, "epoch": 0, "round": 0, "is_validator": true, "voting": true,
-        "ready": true, "syncing": false, "peers": 3, "reachable": [], "tx_pool_size": 0,
+        "ready": true, "syncing": false, "peers": 3, "reachable": [], "tx_pool_size": 0, "conditions": [],
     });
     for (name, value) in fields.as_object().unwrap() {
         status[name] = value.clone();
@@ -52,13 +52,12 @@ fn a_node_that_does_not_answer_fails_the_check_beside_a_healthy_one() {
 }
 
 #[test]
-fn a_version_0_6_node_is_checked_by_its_status_with_a_note_on_what_it_does_not_report() {
+fn only_a_node_that_reports_its_conditions_passes_the_check() {
     let healthy = survey([node(1, &json!({}))]);
     assert!(render(&healthy, UNIX_EPOCH, false).starts_with("No problems found\n"));
-    assert!(render(&healthy, UNIX_EPOCH, false).contains("0.6.0 does not report spares"));
 
-    let silent = survey([node(1, &json!({ "voting": false }))]);
-    assert_eq!(failed_checks(&silent), ["seat_not_voting"]);
+    let silent = survey([node(1, &json!({ "conditions": null }))]);
+    assert_eq!(failed_checks(&silent), ["no_status"]);
 }
 
 #[test]
@@ -88,7 +87,7 @@ fn the_chain_is_shown_as_the_newest_node_sees_it() {
             "nodes": [{ "node_id": "node1", "role": "validator", "state": "failed", "voting": false, "disk_full": false, "detail": "no heartbeat" }],
         },
     });
-    let spare = json!({ "height": 20, "is_validator": false, "conditions": [], "view": view });
+    let spare = json!({ "height": 20, "is_validator": false, "view": view });
     let survey = survey([node(2, &spare), node(3, &json!({}))]);
 
     let text = render(&survey, UNIX_EPOCH + Duration::from_secs(103), false);

@@ -12,7 +12,6 @@ use anyhow::{Context, ensure};
 use axolotl_client::output::{self, UsageError};
 use axolotl_service::user_file;
 use axolotl_settings::{Role, SettingSources, marks::ForeignVariableMark};
-use rustix::fs::{FlockOperation, flock};
 
 use super::installation;
 use crate::{
@@ -57,11 +56,11 @@ impl LockedComposeProject {
             .or_else(|_| File::create_new(&path))
             .or_else(|_| File::open(&path));
         let lock = lock.with_context(|| path.display().to_string())?;
-        if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
+        if lock.try_lock().is_err() {
             output::note(&format!(
                 "Waiting for another start or stop of the network {network} …"
             ));
-            flock(&lock, FlockOperation::LockExclusive)?;
+            lock.lock()?;
         }
 
         Ok(Self {

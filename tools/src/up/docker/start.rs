@@ -18,6 +18,7 @@ use axolotl_genesis::{read_served, read_template};
 use axolotl_registry_core::features::health::conditions::has_target_nodes;
 use axolotl_service::{backup_url::BackupUrl, http_url};
 use axolotl_settings::{Role, SettingSource, SettingsPlan, marks::SecurityMark};
+use axolotl_userfile::time::format_duration;
 use tokio::time::sleep;
 
 use super::{
@@ -59,7 +60,7 @@ pub(in crate::up) async fn run(
     settings: &ProcessSettings,
 ) -> anyhow::Result<()> {
     let started_at = Instant::now();
-    let mut plan = if args.is_restore() {
+    let mut plan = if args.is_restore {
         restored_plan(args, settings.clone())?
     } else {
         args.role_settings.clone()
@@ -117,7 +118,7 @@ pub(in crate::up) async fn run(
     }
 
     let registry = await_registry(&project, args.startup_timeout).await?;
-    if args.is_restore() && is_running {
+    if args.is_restore && is_running {
         survivors::start(&project, &compose, &registry, settings, variables).await?;
     }
     let (status, gateway) = await_ready(args, &project, &registry).await?;
@@ -376,7 +377,7 @@ async fn await_ready(
                 .map(|(_, text)| text)
                 .collect();
 
-            let awaits_take_over = args.is_restored() && needs_take_over(&status);
+            let awaits_take_over = args.is_restore && needs_take_over(&status);
             if !awaits_take_over
                 && has_target_nodes(&status, |_| false)
                 && status.is_consensus_possible
@@ -396,7 +397,7 @@ async fn await_ready(
             Instant::now() < deadline,
             "not ready after {}:\n  {}\n{}\nThe containers keep running. Run this command again to keep waiting, or `axolotl \
              down --docker` to stop them.",
-            axolotl_userfile::time::format_duration(args.startup_timeout),
+            format_duration(args.startup_timeout),
             problems.join("\n  "),
             log_tail(&project.container("registry"))
         );

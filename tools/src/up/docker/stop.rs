@@ -108,7 +108,7 @@ pub(super) async fn shut_down(project: &LockedComposeProject) -> anyhow::Result<
     if project.runs("registry")? {
         output::note("Stopping the nodes …");
         let deadline = Instant::now() + STOP_TIMEOUT;
-        match docker(&["exec", &registry, "axolotl-registry", "shutdown"]) {
+        match docker(&["exec", &registry, "axolotl", "registry", "shutdown"]) {
             Ok(_) => {
                 while !running_nodes()?.is_empty() && Instant::now() < deadline {
                     sleep(POLL_INTERVAL).await;

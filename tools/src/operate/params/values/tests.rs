@@ -25,6 +25,18 @@ fn parameter_values_parse_with_units_and_round_trip_through_their_printed_form()
 }
 
 #[test]
+fn a_single_administrator_is_sent_as_a_list() {
+    let update = read(&format!("permissions={}", DEV_ACCOUNTS[0])).unwrap();
+
+    let expected = AdministratorChanges {
+        accounts_to_grant: vec![parse_checksummed_address(DEV_ACCOUNTS[0]).unwrap()],
+        accounts_to_revoke: Vec::new(),
+    };
+    assert_eq!(update.administrator_changes, Some(expected));
+    assert_eq!(update.permissions_administrator, None);
+}
+
+#[test]
 fn an_invalid_assignment_is_rejected_with_its_cause() {
     let typo = format!("fee-recipient={}", DEV_ACCOUNTS[0].replace("266", "267"));
     let table = [
