@@ -21,7 +21,7 @@ pub fn format_rfc3339_millis(time: SystemTime) -> String {
 /// # Errors
 /// When the text is no such moment.
 pub fn parse_rfc3339(text: &str) -> Result<SystemTime, jiff::Error> {
-    text.parse::<Timestamp>().map(SystemTime::from)
+    text.parse::<Timestamp>().and_then(SystemTime::try_from)
 }
 
 /// Writes a duration such as `1m 30s` or `7d`, which [`crate::value::duration`] reads back.
