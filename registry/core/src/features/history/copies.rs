@@ -38,7 +38,17 @@ pub(crate) fn claimed(state: &KernelState, beat: &Heartbeat) -> BlockRanges {
         .oldest_held_block
         .max(state.membership.origin().first_block());
     let held = BlockRanges::of(oldest, if beat.is_syncing { beat.height } else { HEAD });
-    held.without(&beat.damaged_block_ranges)
+    held.without(&gaps(beat))
+}
+
+/// Returns the blocks that a node cannot serve, from its oldest block on. A block that it has lost
+/// from the end of its log is only in the damage report, and not among the damaged ranges.
+fn gaps(beat: &Heartbeat) -> BlockRanges {
+    let damaged = beat
+        .block_damage
+        .and_then(|damage| damage.lowest_unrepaired_block);
+    beat.damaged_block_ranges
+        .union(&damaged.into_iter().collect())
 }
 
 /// Returns whether a heartbeat reports damaged blocks that are not repaired yet.

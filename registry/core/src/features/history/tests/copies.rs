@@ -184,7 +184,6 @@ fn a_damage_report_or_configured_pruning_causes_no_missing_history_warning() {
     let mut network = Network::replaced();
     for beat in &mut network.beats {
         (beat.block_retention, beat.configured_oldest_block) = (None, Height(61));
-        beat.damaged_block_ranges = blocks(80, 80);
         beat.block_damage = Some(BlockDamageReport {
             lowest_unrepaired_block: Some(Height(80)),
         });
