@@ -49,8 +49,7 @@ features() { # SELECTION EDGES
 
 cd "$repository"
 need_cargo
-linters=$(conda_environment linters shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0 biome=2.4.10 typescript=5.9.3 cargo-deny=0.19.0 \
-    actionlint=1.7.12)
+linters=$(conda_environment linters shellcheck=0.11.0 biome=2.4.10 typescript=5.9.3 cargo-deny=0.19.0 actionlint=1.7.12)
 # They change from day to day, so they are no part of the tests.
 [[ $* != --advisories ]] || exec "$linters/bin/cargo-deny" --locked check advisories
 
@@ -70,7 +69,8 @@ rebuilt=$(comm -23 <(say "$of_filter") <(say "$of_tests"))
 [[ -z $rebuilt ]] || die_listing "$rebuilt" "a filtered test run would build these crates again, with fewer features:" \
     "List the crate that adds the features under [dev-dependencies] in axolotl/Cargo.toml."
 
-PATH=$linters/bin:$PATH
+python_linters=$(pypi_environment python-linters ruff==0.17.9 mypy==2.5.0)
+PATH=$linters/bin:$python_linters/bin:$PATH
 step "cargo deny"
 cargo-deny --locked --log-level error check bans licenses sources
 step "shellcheck"

@@ -1,4 +1,4 @@
-# Programs from conda-forge. To be sourced; needs no other library.
+# Programs from conda-forge and PyPI. To be sourced; needs no other library.
 # shellcheck shell=bash
 
 # Prints the prefix of the environment NAME with the packages SPEC..., whether or not it is installed.
@@ -46,6 +46,29 @@ conda_environment() { # NAME SPEC...
     printf '%s\n' "$prefix"
 }
 
+# Installs Python programs from PyPI unless they are cached, and prints their prefix. conda-forge is releases behind with them.
+#
+#     prefix=$(pypi_environment ruff ruff==0.17.9)
+pypi_environment() { # NAME REQUIREMENT...
+    local python prefix
+    python=$(conda_environment python python=3.15.1) || return
+    prefix=$(conda_prefix "$@" "$python")
+    if ! conda_is_installed "$prefix"; then
+        (
+            flock 9 || exit
+            conda_is_installed "$prefix" && exit
+            echo "installing ${*:2} from PyPI"
+            "$python/bin/python" -m venv --clear "$prefix" 9>&- &&
+                "$prefix/bin/python" -m pip install --quiet --disable-pip-version-check --only-binary :all: "${@:2}" 9>&- &&
+                touch "$prefix/.complete"
+        ) 9>"$prefix.lock" >&2 || {
+            echo "error: could not install ${*:2} from PyPI" >&2
+            return 1
+        }
+    fi
+    printf '%s\n' "$prefix"
+}
+
 # Prints the prefix of cargo-nextest and Compose.
 nextest_environment() {
     conda_environment tests docker-compose=5.5.1 cargo-nextest=0.9.132
@@ -67,5 +90,5 @@ need_seaweedfs() {
 
 # Prints the prefix of ansible-playbook and ansible-lint. It has a Python of its own, so keep it off the PATH of other tools.
 ansible_environment() {
-    conda_environment ansible ansible-core=2.20.3 ansible-lint=26.3.0 python=3.12
+    pypi_environment ansible ansible-core==2.22.1 ansible-lint==27.1.0
 }

@@ -4,7 +4,7 @@ import re
 import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from typing import Any
 
@@ -40,7 +40,7 @@ def alternative_names(hosts: Sequence[str]) -> Any:
 
 def create(name: str, days: int, extensions: Sequence[Any], issuer: tuple[Any, Any] | None) -> tuple[str, str]:
     """Returns a new certificate and its key. Without an issuer, it signs itself."""
-    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(timezone.utc)
+    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
     issuer_name, signer = issuer or (subject, key)
     builder = (
@@ -88,9 +88,9 @@ class Ca:
         """Whether a certificate is missing, expires soon, or has other names or another issuer."""
         for found in parse(pem):
             # The first attribute came with release 42, which deprecates the second.
-            end = getattr(found, "not_valid_after_utc", None) or found.not_valid_after.replace(tzinfo=timezone.utc)
+            end = getattr(found, "not_valid_after_utc", None) or found.not_valid_after.replace(tzinfo=UTC)
             return bool(
-                end < datetime.now(timezone.utc) + timedelta(days=renew_days)
+                end < datetime.now(UTC) + timedelta(days=renew_days)
                 or found.issuer not in [one.subject for one in parse(self.pem)]
                 or found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value != alternative_names(hosts)
             )
