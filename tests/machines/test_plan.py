@@ -10,6 +10,7 @@ FILTERS = runpy.run_path(str(PLUGIN))["FilterModule"]().filters()
 RECORD = {"genesis_hash": "0xaa", "cluster_id": "c1"}
 RESTORING = {"genesis_hash": "0xaa", "restored_at": "20260101T000000Z"}
 MISSING = {"path": "missing", "checksum": ""}
+NEW = {"path": "axolotl.deb", "checksum": "v2"}
 NO_DIRECTORY = {"record": {}, "site_ca": "", "has_backup_password": False}
 
 
@@ -53,7 +54,7 @@ def bare(number, **facts):
         "fingerprints": {},
         "has_registry": False,
         "shares_user": False,
-        "runs_0_4": False,
+        "version": "",
         "user_id": 0,
         "genesis": "",
     } | facts
@@ -66,6 +67,7 @@ def worker(number, **facts):
         running=["axolotl-gateway", "axolotl-node@1", "axolotl-node@2"],
         ports=[22, 8545, 50051, 50052],
         package="v1",
+        version="0.8.0",
         site_ca="ca",
         record=RECORD,
         applied="digest",
@@ -301,6 +303,46 @@ class Refusals(PlanCase):
         self.refuses(plan(three(replica), action="upgrade", package=MISSING), "axolotl_package")
         for action in ("upgrade", "reboot"):
             self.refuses(plan([replica(1), replica(2), bare(3)], action=action), "m3 is not set up")
+
+
+def stopped(number, **facts):
+    return replica(number, running=["axolotl-etcd"], ports=[22, 2379, 2380], **facts)
+
+
+class OldReleases(PlanCase):
+    def test_versions_are_compared_by_their_numbers(self):
+        versions = {"0.4.0": True, "0.6.12": True, "0.7.0": False, "0.7.0~rc1": False, "0.10.0": False, "1.0.0": False, "": False}
+        self.assertEqual({version: FILTERS["axolotl_is_too_old"](version) for version in versions}, versions)
+
+    def test_a_rolling_upgrade_needs_0_7_everywhere(self):
+        self.accepts(plan(three(replica, version="0.7.0"), action="upgrade", package=NEW), upgrades_at_rest=False)
+        mixed = [replica(1, version="0.7.0"), replica(2, version="0.6.0"), stopped(3, version="0.4.0")]
+        self.refuses(plan(mixed, action="upgrade", package=NEW), "before 0.7 is installed on m2, m3.*systemctl stop")
+
+    def test_no_other_playbook_touches_or_starts_an_old_machine(self):
+        for action, machine in product(("deploy", "reboot", "rotate", "restore"), (replica, stopped)):
+            with self.subTest(action=action, machine=machine.__name__):
+                found = plan(three(machine, version="0.6.0"), action=action)
+                self.refuses(found, "before 0.7")
+                self.assertEqual(found["refreshable"], [])
+
+    def test_a_stopped_site_of_0_4_is_upgraded_and_then_converted(self):
+        old = three(stopped, version="0.4.0", shares_user=True)
+        self.accepts(plan(old, action="upgrade", package=NEW), upgrades_at_rest=True, outdated=["m1", "m2", "m3"])
+
+        found = plan(three(stopped, package="v2", shares_user=True), package=NEW)
+        self.accepts(found, migrating=["m1", "m2", "m3"], upgrades_at_rest=False)
+        self.assertEqual([machine["needs_setup"] for machine in found["machines"].values()], [True] * 3)
+
+    def test_an_interrupted_upgrade_at_rest_is_finished_despite_a_wiped_machine(self):
+        machines = [stopped(1, package="v2"), stopped(2, version="0.6.0"), bare(3)]
+        self.accepts(plan(machines, action="upgrade", package=NEW), upgrades_at_rest=True, outdated=["m2"])
+
+    def test_an_upgrade_at_rest_needs_every_machine_stopped_and_the_package(self):
+        old = three(stopped, version="0.6.0")
+        self.refuses(plan([*old, worker(4)], action="upgrade", package=NEW), "before 0.7")
+        self.refuses(plan(old[:1], action="upgrade", package=NEW, is_limited=True), "without --limit")
+        self.refuses(plan(old, action="upgrade", package=MISSING), "axolotl_package")
 
 
 class Secrets(PlanCase):

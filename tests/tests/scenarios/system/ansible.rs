@@ -5,7 +5,7 @@
 //! The layouts of earlier manuals, such as a chain without a registry, are in `tests/recipes`; `system::own_machines` and
 //! `system::replicas` run them.
 //!
-//! `soak.sh` runs these stages. After the first four, it deploys with offline keys, a backup and an alert webhook. Its client
+//! `soak.sh` runs these stages. After the first five, it deploys with offline keys, a backup and an alert webhook. Its client
 //! sends one transfer at a time, and tries one more gateway after each 500 ms without a receipt. No receipt may take more than
 //! 30 s, no acknowledged transfer may be lost, and no alert may stay open.
 //!
@@ -13,7 +13,8 @@
 //! |---|---|
 //! | `refusals` | five mistakes that stop `site.yml` before it changes anything |
 //! | `by-hand` | the steps of docs/run-your-own.md |
-//! | `from-0.4` | a site of the playbooks of 0.4 is upgraded, rotated and restored; with that release's package in `AXOLOTL_OLD_PACKAGE`, also rolled back |
+//! | `from-0.4` | a site of the playbooks of 0.4 is converted while it runs, rotated and restored |
+//! | `at-rest` | with an old package too, it is upgraded only once stopped; `AXOLOTL_OLD_PACKAGE` names a real one of 0.4 |
 //! | `signer` | `AUTHORITY_COMMAND`; a restore with only the backup's password |
 //! | `reboot`, `upgrade` | `reboot.yml` and `upgrade.yml`, without a quorum recovery or an alert |
 //! | `settings` | a changed setting and renewed certificates, likewise; a lost SSH connection |
@@ -59,16 +60,17 @@ const REFUSALS: &str = "refusals";
 const BY_HAND: &str = "by-hand";
 /// These deploy sites of their own.
 const FROM_0_4: &str = "from-0.4";
+const AT_REST: &str = "at-rest";
 const SIGNER: &str = "signer";
 /// A test of its own.
 const CONSORTIUM: &str = "consortium";
-const CONSORTIUM_TIMEOUT: Duration = Duration::from_secs(3600);
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
+const CONSORTIUM_TIMEOUT: Duration = Duration::from_hours(1);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the stages that `AXOLOTL_FAULTS` names, separated by commas, or else those of this run.
 fn stages() -> anyhow::Result<Vec<&'static str>> {
-    let mut all = vec![REFUSALS, BY_HAND, FROM_0_4, SIGNER, CONSORTIUM];
+    let mut all = vec![REFUSALS, BY_HAND, FROM_0_4, AT_REST, SIGNER, CONSORTIUM];
     all.extend(operations::STAGES);
     let find = |name: &str| {
         let known = all.iter().copied().find(|stage| *stage == name);
@@ -109,6 +111,10 @@ async fn deploy_and_operate(bed: &Bed, stages: &[&str]) -> anyhow::Result<()> {
     }
     if stages.contains(&FROM_0_4) {
         timed(FROM_0_4, Box::pin(rotation::from_0_4(site.clone()))).await?;
+        bed.reset().await?;
+    }
+    if stages.contains(&AT_REST) {
+        timed(AT_REST, Box::pin(rotation::at_rest(site.clone()))).await?;
         bed.reset().await?;
     }
     if stages.contains(&SIGNER) {

@@ -6,9 +6,9 @@ use axolotl_tests::{binaries::repository, python};
 use tokio::process::Command;
 
 /// Timeout for the tests.
-const RUN: Duration = Duration::from_secs(60);
+const RUN: Duration = Duration::from_mins(1);
 /// For about fifty starts of Ansible, each of which takes a second of CPU time or two.
-const PLAYBOOKS_TIMEOUT: Duration = Duration::from_secs(600);
+const PLAYBOOKS_TIMEOUT: Duration = Duration::from_mins(10);
 
 #[tokio::test]
 async fn the_python_unit_tests_of_the_ansible_deployment_plan_pass() -> anyhow::Result<()> {
@@ -29,6 +29,11 @@ async fn run_with_ansible(file: &str, timeout: Duration) -> anyhow::Result<()> {
 #[tokio::test]
 async fn secrets_rotate_and_files_are_durable() -> anyhow::Result<()> {
     run_with_ansible("test_secrets.py", RUN).await
+}
+
+#[tokio::test]
+async fn the_playbooks_refuse_an_old_package() -> anyhow::Result<()> {
+    run_with_ansible("test_package.py", RUN).await
 }
 
 #[tokio::test]

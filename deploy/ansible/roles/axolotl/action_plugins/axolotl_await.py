@@ -30,7 +30,7 @@ APPROVAL_WAIT, HEARTBEAT_WAIT = "3s", "15s"
 
 
 def is_healthy_enough(status: Json, owner: str = "") -> bool:
-    """This run may be what repairs certificates, backup or signer, and old blocks can take hours. Earlier releases list no checks."""
+    """This run may be what repairs certificates, backup or signer, and old blocks can take hours."""
     tolerated: tuple[str, ...] = ("certificate_", "backup_", "history_restoring", "signer_limited")
     checks = status.get("failed_checks", [])
     if owner and is_only_another_member_down(status, owner):
@@ -60,7 +60,7 @@ def is_archived(status: Json, height: Any) -> bool:
 
 
 def has_history(status: Json, _: Any) -> bool:
-    """The archive holds every block that a healthy node does. Earlier releases name no oldest block: their bases have all."""
+    """The archive holds every block that a healthy node does."""
     held = [node.get("oldest_block", 0) for node in status["nodes"].values() if node["is_healthy"]]
     oldest = max(min(held, default=0), status.get("origin", 0) + 1)
     return is_archived(status, 1) and bool(status["archive"].get("oldest_block", 0) <= oldest)

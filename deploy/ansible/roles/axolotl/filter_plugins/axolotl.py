@@ -19,8 +19,10 @@ MIN_VALIDATORS = 4
 MEMBER_MACHINES = 2
 # Two machines may then differ by twice this, and validators tolerate 15 s.
 MAX_SKEW_SECONDS = 5
-# Earlier releases have an etcd older than 3.4.17.
+# Earlier versions of these systems have an etcd older than 3.4.17.
 SYSTEMS = {"debian": 12, "ubuntu": 24}
+# Older nodes must not run beside this release's. tasks/upload.yml has the same floor for the package.
+OLDEST_RELEASE = (0, 7)
 ZONE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 OWNER = re.compile(r"[a-z][a-z0-9-]{0,31}")
 HOST = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]{0,251}[A-Za-z0-9])?")
@@ -51,6 +53,7 @@ RESERVED_SETTINGS = {
 UNROTATED_SETTINGS = {"BACKUP_PASSWORD_FILE", "JOIN_TOKEN_FILE", "STORE_CA_FILE", "STORE_CERT_FILE", "STORE_KEY_FILE"}
 # Stands for the machine of a node key, if a restore went on without that machine.
 LOST = ""
+STOP_CHAIN = "systemctl stop axolotl-gateway axolotl-registry 'axolotl-node@*'"
 WIPE = "Reinstall it, or stop its services and move /var/lib/axolotl and /etc/axolotl away."
 
 
@@ -67,6 +70,12 @@ def certificates_in(pem: str) -> set[str]:
 def share_ca(ours: str, theirs: str) -> bool:
     """During a rotation, a site has two CAs."""
     return bool(certificates_in(ours) & certificates_in(theirs))
+
+
+def is_too_old(version: str) -> bool:
+    """`version` is that of the installed package, or empty."""
+    numbers = tuple(int(number) for number in re.findall(r"\d+", version))
+    return bool(numbers) and numbers < OLDEST_RELEASE
 
 
 def rotation_step(record: Json) -> int:
@@ -171,6 +180,18 @@ class Site:
         of_this_chain = (copy for copy in copies if copy.get("genesis_hash") == record.get("genesis_hash"))
         latest = max([*of_this_chain, record], key=revision)
         return {**record, "digests": latest["digests"]} if revision(latest) else record
+
+    @property
+    def too_old(self) -> list[str]:
+        return [name for name in self.having("package") if is_too_old(self.machines[name]["version"])]
+
+    @property
+    def upgrades_at_rest(self) -> bool:
+        """Whether the program runs nowhere, so that upgrade.yml installs the package everywhere at once, and starts nothing."""
+        running = {unit for machine in self.machines.values() for unit in machine["running"]}
+        # site.yml, which starts the chain again, needs etcd's quorum.
+        is_stopped = bool(self.having("package")) and running <= {"axolotl-etcd"}
+        return self.wanted["action"] == "upgrade" and is_stopped and not self.wanted["is_limited"]
 
     @property
     def is_founding(self) -> bool:
@@ -386,7 +407,7 @@ def faults_of_identity(site: Site, name: str) -> Iterator[str]:
         )
     elif machine["has_data"]:
         for file, digest in site.wanted["fingerprints"].items():
-            is_editable = file == "admin_token" and not machine["runs_0_4"] and not machine["shares_user"]
+            is_editable = file == "admin_token" and not machine["shares_user"]
             if not is_editable and not digest.startswith(machine["fingerprints"].get(file, "")):
                 yield f"it uses another {file}, which only rotate.yml can change. Delete {directory}/{file} to get the machine's copy."
 
@@ -451,6 +472,8 @@ def migrating(site: Site) -> list[str]:
 
 def refreshable(site: Site) -> list[str]:
     """The machines that may get tokens and certificates, whatever else is wrong with the site."""
+    if site.too_old:
+        return []
     is_ours = site.wanted["site_ca"] and not any(fault for name in site.machines for fault in faults_of_identity(site, name))
     takes_limit = site.wanted["action"] in ("upgrade", "reboot")
     is_sound = is_ours and not any(faults_of_kind(site)) and not site.wanted["renews_at_once"] and (takes_limit or not site.wanted["is_limited"])
@@ -459,8 +482,8 @@ def refreshable(site: Site) -> list[str]:
 
 def faults_of_rotation(site: Site) -> Iterator[str]:
     for name, machine in site.machines.items():
-        if machine["runs_0_4"] or machine["shares_user"]:
-            yield f"{name} runs release 0.4, or has its layout. Run upgrade.yml, without --limit."
+        if machine["shares_user"]:
+            yield f"{name} has the layout of release 0.4. Run upgrade.yml, without --limit."
         elif not machine["applied"] or set(site.units(name)) - set(machine["enabled"]):
             yield f"{name} is not set up. Run site.yml."
     for setting in sorted(UNROTATED_SETTINGS & set(site.wanted["settings"])):
@@ -474,11 +497,20 @@ def refusals(site: Site) -> Iterator[str]:
     if faults := list(faults_of_kind(site)):
         yield from faults
         return
+    if site.too_old and not site.upgrades_at_rest:
+        yield (
+            f"A release before 0.7 is installed on {', '.join(site.too_old)}. For a rolling upgrade, first upgrade to 0.7, with its playbooks. "
+            f"Or back up, run `{STOP_CHAIN}` on every machine, and then upgrade.yml and site.yml, without --limit."
+        )
+        return
     is_bare = len(site.having("package")) < len(site.machines)
     if not package["checksum"] and (action == "upgrade" or is_bare):
         yield f"axolotl_package: the Debian package is missing or empty: {package['path']}."
     for name in site.machines:
         yield from (f"{name}: {fault}" for fault in faults_of_identity(site, name))
+    # site.yml or restore.yml comes next, and checks the rest. Neither runs beside old machines, so a wiped one must not stop this run.
+    if site.upgrades_at_rest:
+        return
     resumes_staging = bool(site.wanted["owner"]) and action == "restore"
     if not site.restored and not resumes_staging and (action != "restore" or site.having("running")):
         for name in site.having("has_staged_restore"):
@@ -547,6 +579,7 @@ def plan(machines: Sequence[Json], wanted: Json) -> Json:
         "keeper": site.keeper,
         "refreshable": refreshable(site),
         "migrating": migrating(site),
+        "upgrades_at_rest": site.upgrades_at_rest,
         "genesis_holders": site.having("genesis"),
         "retires_replica": any(member["name"] == wanted["retiring"] for member in site.members),
         "spares": ceil(wanted["validators"] / len(machines)),
@@ -609,6 +642,7 @@ class FilterModule:
         return {
             "axolotl_plan": plan,
             "axolotl_admissions": admissions,
+            "axolotl_is_too_old": is_too_old,
             "axolotl_needs_take_over": needs_take_over,
             "axolotl_node_keys": node_keys,
             "axolotl_shares_ca": share_ca,

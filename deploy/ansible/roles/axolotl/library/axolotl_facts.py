@@ -31,8 +31,6 @@ READ_AT_START = (
     "site/site-ca.pem",
     "node/registry-ca.pem",
 )
-# Nodes of later releases follow the registry's URL and CA while they run.
-RELEASES_THAT_RESTART_FOR_REGISTRY = ("0.4.", "0.5.", "0.6.")
 REGISTRY_URL = re.compile(r'^registry_url = "(.*)"$', re.MULTILINE)
 CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
 TCP_LISTEN = "0A"
@@ -65,14 +63,14 @@ def local_addresses() -> list[str]:
     return sorted({lines[index - 1].split()[-1] for index, line in enumerate(lines) if "/32 host LOCAL" in line})
 
 
-def settings_digest(version: str) -> str:
-    follows_registry = not version.startswith(RELEASES_THAT_RESTART_FOR_REGISTRY)
+def settings_digest() -> str:
+    """Leaves out the registry's URL and CA, which a node follows while it runs."""
     digest = hashlib.sha256()
     for path in sorted(path for pattern in READ_AT_START for path in ETC.glob(pattern)):
         content = path.read_bytes()
-        if follows_registry and path == ETC / "node/registry-ca.pem":
+        if path == ETC / "node/registry-ca.pem":
             continue
-        if follows_registry and path == ETC / "node/axolotl.toml":
+        if path == ETC / "node/axolotl.toml":
             content = REGISTRY_URL.sub("", content.decode()).encode()
         digest.update(bytes(path) + hashlib.sha256(content).digest())
     return digest.hexdigest()
@@ -121,7 +119,6 @@ def mounts() -> list[str]:
 def survey() -> dict[str, Any]:
     release = platform.freedesktop_os_release() if hasattr(platform, "freedesktop_os_release") else {}
     running, applied = running_units(), text(ETC / "applied")
-    version = output("dpkg-query", "--show", "--showformat=${Version}", "axolotl")
     pems = list(ETC.glob("*/tls.pem"))
     geneses = [*REGISTRY.glob("genesis.json"), *DATA.glob("node-*/genesis.json")]
     return {
@@ -132,11 +129,12 @@ def survey() -> dict[str, Any]:
         "running": running,
         "enabled": [link.stem for link in Path("/etc/systemd/system/multi-user.target.wants").glob("axolotl-*")],
         "package": text(ETC / "package"),
+        "version": output("dpkg-query", "--show", "--showformat=${Version}", "axolotl"),
         "site_ca": text(ETC / "site/site-ca.pem"),
         # Enough to notice a difference, and too little to test guesses.
         "fingerprints": {path.name: hashlib.sha256(text(path).encode()).hexdigest()[:4] for path in ETC.glob("site/*")},
         "record": json.loads(text(ETC / "site/site.json") or "{}"),
-        "settings": settings_digest(version),
+        "settings": settings_digest(),
         "registry_url": "".join(REGISTRY_URL.findall(text(ETC / "node/axolotl.toml"))),
         "registry_ca": "".join(CERTIFICATE.findall(text(ETC / "node/registry-ca.pem"))),
         "applied": applied,
@@ -147,8 +145,6 @@ def survey() -> dict[str, Any]:
         "certificates": {pem.parent.name: "".join(CERTIFICATE.findall(text(pem))) for pem in pems},
         # The playbooks of 0.4 ran all services as one user.
         "shares_user": (ETC / "machine.key").exists(),
-        "runs_0_4": version.startswith("0.4"),
-        "has_named_tokens": any(len(text(ETC / "site" / name).split()) > 1 for name in ("admin_token", "read_token")),
         "appointed": json.loads(text(REGISTRY / "appointment.json") or "{}").get("key", ""),
         "genesis": str(geneses[0]) if geneses else "",
         "etcdctl": etcdctl(),

@@ -127,6 +127,14 @@
   any_errors_fatal: false
   run_once: true
 
+- name: Refuse a rolling upgrade beside old machines outside the limit
+  ansible.builtin.assert:
+    that: axolotl_surveys.values() | map(attribute='version') | map('axolotl_is_too_old') is not any
+    fail_msg: A machine outside the limit has a release before 0.7. Run upgrade.yml without --limit, which says how to go on.
+    quiet: true
+  when: axolotl_action | default('') == 'upgrade' and axolotl_wanted.is_limited
+  run_once: true
+
 - name: Read the genesis
   ansible.builtin.command: axolotl genesis show --json {{ axolotl_surveys[axolotl_plan.genesis_holders[0]].genesis | quote }}
   delegate_to: "{{ axolotl_plan.genesis_holders[0] | default(inventory_hostname) }}"

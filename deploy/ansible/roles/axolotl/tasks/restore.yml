@@ -20,10 +20,6 @@
       {% for disk in ansible_facts.axolotl.disks %} --disk {{ disk }}{% endfor %}
       {% if height is defined %} --height {{ height | string | quote }}{% endif %}
   block:
-    - name: Discard what a killed restore of release 0.4 has half moved
-      ansible.builtin.command: {cmd: rm -r /var/lib/axolotl/restored, removes: "/var/lib/axolotl/restored/node1/[!r]*"}
-      when: ansible_facts.axolotl.runs_0_4
-
     - name: Create the directories for the restored data
       ansible.builtin.file: {path: "/var/lib/axolotl/restored/{{ item }}", state: directory, owner: axolotl, mode: "0700"}
       loop: [node1, registry]

@@ -16,7 +16,7 @@ use tokio::process::Command;
 /// Where the machines reach the test.
 pub(super) const OPERATOR: &str = "10.0.0.254";
 /// Includes fetching Debian, where no run has done so.
-const UP_TIMEOUT: Duration = Duration::from_secs(600);
+const UP_TIMEOUT: Duration = Duration::from_mins(10);
 const JOURNALS: &str = r#"for unit in etcd registry gateway node@1 node@2; do
     echo "-- axolotl-$unit: $(systemctl is-active axolotl-$unit)"
     journalctl --quiet --no-hostname --lines=25 --unit=axolotl-$unit | cut -c-400

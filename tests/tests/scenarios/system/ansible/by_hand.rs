@@ -9,7 +9,7 @@ use super::bed::Bed;
 use crate::system::own_machines::{at, section};
 
 const PAGE: &str = "docs/run-your-own.md";
-const READY_TIMEOUT: Duration = Duration::from_secs(120);
+const READY_TIMEOUT: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Gives `scp` the bed's keys.
 const SCP: &str = r#"scp() { command scp -F ssh_config "$@"; }"#;

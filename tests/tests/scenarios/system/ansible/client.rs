@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 const HEDGE_INTERVAL: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Well above any bound of a test, so that a miss is reported with its size.
-const RECEIPT_TIMEOUT: Duration = Duration::from_secs(120);
+const RECEIPT_TIMEOUT: Duration = Duration::from_mins(2);
 
 #[derive(Clone, Default)]
 pub(super) struct Receipts {

@@ -9,6 +9,10 @@ use super::{operations::Operations, secrets, site::Site};
 
 pub(super) const SECOND_RUN: &str = "rotate.yml -e end_old_secrets=true";
 const RELEASE_0_4: &str = "70c86ae8";
+/// Makes a package that has this program, but the version of 0.4.
+const REPACK_AS_0_4: &str = r"dpkg-deb --raw-extract dist/*.deb old
+sed -i 's/^Version: .*/Version: 0.4.0/' old/DEBIAN/control
+dpkg-deb -Znone --build old old.deb";
 
 async fn node_keys(site: &Site<'_>) -> anyhow::Result<BTreeSet<String>> {
     Ok(site
@@ -106,8 +110,8 @@ pub(super) async fn keeping_the_authority_key(
     secrets::opens(&site, |name| *name == "registry-ca").await
 }
 
-/// Deploys with the playbooks of 0.4, and with its package if `AXOLOTL_OLD_PACKAGE` names it. Then upgrades, rotates and restores.
-pub(super) async fn from_0_4(site: Site<'_>) -> anyhow::Result<()> {
+/// Deploys a package with the playbooks of 0.4. Later runs use today's playbooks and package.
+async fn deploy_as_0_4<'a>(site: Site<'a>, package: &str) -> anyhow::Result<Operations<'a>> {
     let (bed, mut old) = (site.bed, site.clone());
     bed.operator(&format!(
         "git -C '{}' archive {RELEASE_0_4} deploy/ansible | tar -x",
@@ -116,16 +120,50 @@ pub(super) async fn from_0_4(site: Site<'_>) -> anyhow::Result<()> {
     .await?;
     bed.operator("ln -f dist/*.deb current.deb").await?;
     old.playbooks = bed.directory().join("deploy/ansible");
-    let package = env::var("AXOLOTL_OLD_PACKAGE").ok();
-    old.set(
-        "axolotl_package",
-        package.as_deref().unwrap_or("current.deb"),
-    );
+    old.set("axolotl_package", package);
     let mut operations = Operations::prepare(old).await?;
     operations.site.play("site.yml").await?;
 
     operations.site.playbooks = site.playbooks;
     operations.site.set("axolotl_package", "current.deb");
+    Ok(operations)
+}
+
+/// Upgrades a site of 0.4, which is refused until it is stopped. No transfer is lost, and there is no way back.
+pub(super) async fn at_rest(site: Site<'_>) -> anyhow::Result<()> {
+    site.bed.operator(REPACK_AS_0_4).await?;
+    let package = env::var("AXOLOTL_OLD_PACKAGE").unwrap_or_else(|_| "old.deb".to_owned());
+    let mut operations = deploy_as_0_4(site, &package).await?;
+    let client = operations.start_load().await?;
+    client.next_block().await?;
+    operations.acknowledged.extend(client.stop().acknowledged);
+
+    let site = &operations.site;
+    site.refuses("upgrade.yml", "A release before 0.7 is installed")
+        .await?;
+    site.on_each("systemctl stop axolotl-gateway axolotl-registry 'axolotl-node@*'")
+        .await?;
+    site.play("upgrade.yml").await?;
+    site.play("site.yml").await?;
+
+    // Only now can etcd require its own certificate of every member.
+    operations.roll("site.yml").await?;
+    secrets::are_separated(&operations.site).await?;
+    operations.site.is_converged().await?;
+    operations.settle().await?;
+
+    operations.site.set("axolotl_package", &package);
+    operations
+        .site
+        .refuses("upgrade.yml", "but these playbooks need 0.7")
+        .await
+}
+
+/// Converts a running site that has this program in the layout of 0.4. Then rotates and restores.
+pub(super) async fn from_0_4(site: Site<'_>) -> anyhow::Result<()> {
+    let bed = site.bed;
+    let mut operations = deploy_as_0_4(site, "current.deb").await?;
+
     // The machines have the only good copy, and must not lose it.
     bed.operator("mv hosts.site/site-ca.key original.key; echo damaged >hosts.site/site-ca.key")
         .await?;
@@ -136,12 +174,6 @@ pub(super) async fn from_0_4(site: Site<'_>) -> anyhow::Result<()> {
     operations.roll("site.yml").await?;
     secrets::are_separated(&operations.site).await?;
     operations.site.is_converged().await?;
-    let mut rollback = operations.site.clone();
-    if let Some(package) = &package {
-        rollback.set("axolotl_package", package);
-        rollback.play("upgrade.yml --limit m2").await?;
-        operations.site.play("upgrade.yml").await?;
-    }
 
     secrets::steal(&operations.site, 1).await?;
     bed.operator("cp -a hosts.site outdated.site; rm hosts.site/site-ca.key")
@@ -151,11 +183,6 @@ pub(super) async fn from_0_4(site: Site<'_>) -> anyhow::Result<()> {
         report.contains("Not rotated: the authority key"),
         "{report}"
     );
-    if package.is_some() {
-        rollback
-            .refuses("upgrade.yml", "Release 0.4 takes only one")
-            .await?;
-    }
     operations.roll(SECOND_RUN).await?;
     secrets::opens(&operations.site, |name| *name == "registry-ca").await?;
     check_old_archive(&operations.site).await?;

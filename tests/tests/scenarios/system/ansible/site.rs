@@ -22,7 +22,7 @@ const PAGE: &str = "docs/production.md";
 /// The machines of the documented inventory. The tests use three, so that the loss of one can cost the quorum.
 const DOCUMENTED: [u8; 4] = [1, 2, 3, 4];
 const MAX_INVENTORY_LINES: usize = 15;
-const PLAYBOOK_TIMEOUT: Duration = Duration::from_secs(900);
+const PLAYBOOK_TIMEOUT: Duration = Duration::from_mins(15);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 const TAIL_LINES: usize = 40;
 /// Prints what must not be in a log: private keys and the site's secrets, also in base64, as `slurp` returns them.

@@ -16,7 +16,7 @@ const FIRST: &str = ".";
 const SECOND: &str = "colleague";
 const OUT_OF_DATE: &str = "is out of date, and nothing was changed";
 /// How long `rotate.yml` may take to reach the appointment.
-const APPOINTMENT_TIMEOUT: Duration = Duration::from_secs(600);
+const APPOINTMENT_TIMEOUT: Duration = Duration::from_mins(10);
 /// Freezes the machine's nodes once the appointment has stopped its replica, so that they never meet the new key.
 const FREEZE: &str = r"mkdir -p /run/systemd/system/axolotl-registry.service.d
 cat >/run/freeze <<END

@@ -205,5 +205,4 @@ class Directory:
                 for name, text in shared.items()
                 if text and not is_rotating
             },
-            "has_named_tokens": is_rotating or any(len(shared[name].split()) > 1 for name in ("admin_token", "read_token")),
         }
