@@ -11,7 +11,7 @@ usage() {
 Usage: ./scripts/check-upgrade.sh [--rate N] [--unraised] OLD [NEW]
 
 Upgrades a loaded chain from OLD to NEW, and rolls it back. Each is a program, or a commit that
-build-release.sh builds. OLD must be release 0.6 or later. NEW defaults to this checkout's program.
+build-release.sh builds. OLD must be release 0.7 or later. NEW defaults to this checkout's program.
 
 The chain has four validators, a registry with an archive, two gateways and a follower. Both ways,
 the order is: the nodes one at a time, the registry with its archiver, each gateway, the follower.
@@ -28,8 +28,7 @@ It exits with 1, and prints the cause and the end of each log, unless:
 It takes about three minutes, in namespaces and a temporary directory that end with it.
 
   --rate N    transfers a second, 1 to 100 (default: 5); gateways and follower get as many reads
-  --unraised  use a chain that never raised oldest-release, and so keeps the formats of release 0.5
-              (default: a new chain of OLD)
+  --unraised  use a chain that never raised oldest-release (default: a new chain of OLD)
 
 Environment:
   AXOLOTL_BIN  directory with the default NEW, built elsewhere (default: build it here)

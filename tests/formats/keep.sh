@@ -68,10 +68,9 @@ send() {
 }
 
 mkdir -p "$chain"
-ln -s "$bin/axolotl" "$scratch/axolotl-registry"
 env -i PATH="$PATH" NODE_BINARY="$bin/axolotl" PORT=39000 P2P_PORT_BASE=39100 HTTP_PORT_BASE=39200 RPC_PORT_BASE=39300 \
     RUNTIME=process DATA_DIR="$chain/registry" GENESIS_NODES=1 MIN_NODES=1 \
-    "$scratch/axolotl-registry" serve >"$scratch/log" 2>&1 &
+    "$bin/axolotl" registry serve >"$scratch/log" 2>&1 &
 registry=$!
 until_true rpc eth_blockNumber '[]'
 
@@ -83,7 +82,7 @@ called=$(send "$contract" 5wei)
 paid=$(send 0x00000000000000000000000000000000000000aa 1ether)
 
 # An epoch with two validators.
-"$scratch/axolotl-registry" scale 2 --port 39000 --data-dir "$chain/registry"
+"$bin/axolotl" scale 2 --no-wait --data-dir "$chain/registry"
 until_true has_two_validators
 # It waits for the nonces before it, in the journal of the pool.
 queued=$(send 0x00000000000000000000000000000000000000bb 1wei --nonce 9 --no-wait)
@@ -107,7 +106,7 @@ curl --noproxy '*' -sSf -H 'content-type: application/json' -d "@$chain/question
 jq -e 'all(.[]; .result)' "$chain/answers.json" >/dev/null || die "a question has no answer: $(<"$chain/answers.json")"
 
 echo format >"$chain/password"
-"$scratch/axolotl-registry" backup "$chain/registry.backup" --password-file "$chain/password" --port 39000 \
+"$bin/axolotl" registry backup "$chain/registry.backup" --password-file "$chain/password" --port 39000 \
     --data-dir "$chain/registry"
 mapfile -t nodes < <(pids_of_nodes)
 curl --noproxy '*' -sSf -X POST -H "authorization: Bearer $(<"$chain/registry/admin_token")" -H 'content-type: application/json' \

@@ -5,10 +5,10 @@ import json
 import re
 import shutil
 import subprocess
+import tomllib
 
 import kubernetes_validate
 import pytest
-import tomllib
 import yaml
 from test_manifests import (
     DATA,

@@ -17,7 +17,7 @@ use serde_json::json;
 use crate::{Acknowledged, soak, wait};
 
 /// Timeout for a node to catch up with the others.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_mins(1);
 /// Receipts per request.
 const RECEIPTS_PER_CALL: usize = 100;
 /// Blocks compared one by one before the head; older ones are bound by parent hashes.

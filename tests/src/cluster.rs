@@ -28,7 +28,8 @@ use crate::{
 };
 
 /// Timeout for a cluster to start or to be whole again.
-pub const START: Duration = Duration::from_secs(60);
+pub const START: Duration = Duration::from_mins(1);
+const SERVE: [&str; 2] = ["registry", "serve"];
 /// Timeout for an orderly stop: nodes may take 8 s.
 pub const STOP: Duration = Duration::from_secs(20);
 /// Most time for one HTTP call.
@@ -219,7 +220,7 @@ impl Cluster {
     pub fn start_registry_with(&mut self, more: &[(String, String)]) -> anyhow::Result<()> {
         let mut env = self.registry_env();
         env.extend(more.iter().cloned());
-        let child = self.spawn(&binaries::registry()?, &["serve"], &env, "registry.log")?;
+        let child = self.spawn(&binaries::axolotl()?, &SERVE, &env, "registry.log")?;
         self.registry = Some(child);
         Ok(())
     }
@@ -315,7 +316,7 @@ impl Cluster {
         let (env, label) = hand_env(node);
         let program = binaries::axolotl()?;
         let log = format!("{label}.log");
-        let child = self.spawn_with_clock(clock, &program, "node", env, &log)?;
+        let child = self.spawn_with_clock(clock, &program, &["node"], env, &log)?;
         self.own_children.push(child);
         Ok(())
     }
@@ -325,9 +326,9 @@ impl Cluster {
     /// # Errors
     /// When a program is missing.
     pub fn start_registry_by(&mut self, clock: &Clock) -> anyhow::Result<()> {
-        let program = binaries::registry()?;
+        let program = binaries::axolotl()?;
         let env = self.registry_env();
-        let child = self.spawn_with_clock(clock, &program, "serve", env, "registry.log")?;
+        let child = self.spawn_with_clock(clock, &program, &SERVE, env, "registry.log")?;
         self.registry = Some(child);
         Ok(())
     }
@@ -336,7 +337,7 @@ impl Cluster {
         &self,
         clock: &Clock,
         program: &Path,
-        command: &str,
+        command: &[&str],
         mut env: Vec<(String, String)>,
         log: &str,
     ) -> anyhow::Result<Child> {
@@ -347,7 +348,7 @@ impl Cluster {
 
         let clock_file = clock.file();
         let program = program.display().to_string();
-        let arguments = ["-c", TRACER, &clock_file, &program, command];
+        let arguments = [&["-c", TRACER, &clock_file, &program], command].concat();
         self.spawn(Path::new("python3"), &arguments, &env, log)
     }
 

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Most time for a command of Docker.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_mins(1);
 /// The overlay that puts a filter before the engine's socket.
 const FILTER_OVERLAY: &str = "docker-compose.filter.yml";
 /// Tag of the images of the programs under test.
@@ -382,7 +382,7 @@ impl DockerCluster {
         body: &serde_json::Value,
     ) -> anyhow::Result<(u16, String)> {
         let token = self
-            .exec("registry", &["axolotl-registry", "admin-token"])
+            .exec("registry", &["axolotl", "registry", "admin-token"])
             .await?;
         let url = format!("{}{path}", self.registry_url());
         let (status, text) = calls::post(&self.http, &url, body, Some(token.trim())).await?;

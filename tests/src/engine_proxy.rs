@@ -43,7 +43,6 @@ impl EngineProxy {
         })
     }
 
-    /// The socket.
     pub fn socket(&self) -> PathBuf {
         self.dir.path().join(SOCKET)
     }

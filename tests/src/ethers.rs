@@ -15,7 +15,7 @@ use crate::{cluster::CALL, wait};
 /// For this long an answer is used again (`cacheTimeout`).
 const CACHED: Duration = Duration::from_millis(250);
 /// Timeout for a receipt.
-const FINAL: Duration = Duration::from_secs(60);
+const FINAL: Duration = Duration::from_mins(1);
 /// For this long after a transaction, a gateway waits for its receipt instead of answering `null`.
 const RECEIPT_WAIT: Duration = Duration::from_secs(1);
 /// Transfers of [`send_in_a_row`].

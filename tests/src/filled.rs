@@ -31,7 +31,7 @@ pub const COPIED: &str = "state sync from the peer finished";
 const VALIDATORS: usize = 4;
 /// Timeout for the command that makes the chain: a million blocks take five minutes on an idle
 /// machine.
-const FILL_TIMEOUT: Duration = Duration::from_secs(1_200);
+const FILL_TIMEOUT: Duration = Duration::from_mins(20);
 
 /// A validator of a filled chain.
 pub struct FilledValidator {
@@ -47,7 +47,6 @@ pub struct FilledValidator {
 
 /// A filled chain whose validators run.
 pub struct FilledChain {
-    /// The validators.
     pub validators: Vec<FilledValidator>,
     /// The validators' libp2p addresses.
     addresses: Vec<String>,
@@ -83,17 +82,13 @@ impl FilledChain {
         // Keys of nodes and of registries lie in files of the same form.
         let authority = DataDir::open(&cluster.home().join("authority"))?;
         let file = authority.path().join("node.key");
-        // Earlier releases take only the public key, and add no epochs.
-        let key = if arguments.contains(&"--epochs") {
-            file.display().to_string()
-        } else {
-            authority.key().public().to_string()
-        };
+        let key = file.display().to_string();
         let arguments = [arguments, &["--authority-key", key.as_str()]].concat();
         let filled = fill(cluster, &arguments).await?;
 
-        let mut adopt = Command::new(binaries::registry()?);
-        adopt.arg("adopt").arg("--authority-key").arg(&file);
+        let mut adopt = Command::new(binaries::axolotl()?);
+        adopt.args(["registry", "adopt"]);
+        adopt.arg("--authority-key").arg(&file);
         adopt.arg("--genesis").arg(genesis_of(cluster));
         adopt.arg("--data-dir").arg(cluster.registry_data());
         let output = tokio::time::timeout(START, adopt.output()).await??;

@@ -8,7 +8,7 @@ use tokio::process::{Child, Command};
 use crate::{binaries, cluster::START, processes, wait};
 
 /// A delay that no test outlasts.
-pub const FOR_EVER: Duration = Duration::from_secs(900);
+pub const FOR_EVER: Duration = Duration::from_mins(15);
 
 /// Delays every sync of a process, until the returned tracer is dropped.
 pub async fn slow_disk(pid: u32, delay: Duration) -> anyhow::Result<Child> {

@@ -27,9 +27,9 @@ use crate::{
 };
 
 /// Deadline for four nodes to read a genesis of up to a million slots, and to make the first block.
-const READY: Duration = Duration::from_secs(300);
+const READY: Duration = Duration::from_mins(5);
 /// Deadline for a node to return the memory that reading the genesis took.
-const RETURNED: Duration = Duration::from_secs(60);
+const RETURNED: Duration = Duration::from_mins(1);
 /// A node that serves an idle chain takes less, bytes.
 const AT_REST: u64 = 150_000_000;
 /// Nodes of the chain.

@@ -30,13 +30,12 @@ pub const NEXT_RELEASE: &str = "axolotl-node:test-next";
 /// Timeout for installing Kubernetes, which downloads it on the first run.
 const INSTALL: Duration = Duration::from_secs(10 * 60);
 /// Timeout for the cluster to start.
-const UP: Duration = Duration::from_secs(240);
+const UP: Duration = Duration::from_mins(4);
 /// Timeout for Helm, which waits for its hooks.
-const HELM_TIMEOUT: Duration = Duration::from_secs(180);
-/// Polling interval.
+const HELM_TIMEOUT: Duration = Duration::from_mins(3);
 const POLL: Duration = Duration::from_millis(250);
 /// Timeout for a validator to go on in another pod.
-const MOVED: Duration = Duration::from_secs(120);
+const MOVED: Duration = Duration::from_mins(2);
 /// Namespace of the manifests.
 const NAMESPACE: &str = "axolotl";
 /// Name of the Helm release.
@@ -54,11 +53,9 @@ fn volumes() -> &'static str {
 /// A pod of the chain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pod {
-    /// Its name.
     pub name: String,
     /// What no other pod has, of the same name neither.
     pub uid: String,
-    /// Its address.
     pub address: String,
     /// The machine that it runs on.
     pub machine: String,
@@ -260,7 +257,7 @@ impl KubernetesCluster {
     pub async fn operate(&self, arguments: &[&str]) -> anyhow::Result<String> {
         // Not by the name of the deployment, which a pod on a machine that is off has, too.
         let pod = self.registry_pod().await?.name;
-        let exec = ["exec", &pod, "--", "axolotl", "registry"];
+        let exec = ["exec", &pod, "--", "axolotl"];
         self.kubectl(&[&exec, arguments].concat()).await
     }
 

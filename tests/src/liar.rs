@@ -49,7 +49,7 @@ const MANY: usize = 8;
 /// `JUMPDEST PUSH2 0x2000 PUSH0 KECCAK256 POP PUSH0 JUMP`.
 const HASHES: [u8; 9] = [0x5b, 0x61, 0x20, 0x00, 0x5f, 0x20, 0x50, 0x5f, 0x56];
 /// Timeout for the honest to make a block.
-const NEXT_BLOCK: Duration = Duration::from_secs(60);
+const NEXT_BLOCK: Duration = Duration::from_mins(1);
 /// Timeout for a block that a node says it has.
 const FETCHED: Duration = Duration::from_secs(10);
 
@@ -85,7 +85,6 @@ impl Lie {
 /// How often it sent each lie.
 pub type LieCounts = Arc<Mutex<BTreeMap<Lie, u64>>>;
 
-/// The liar.
 pub struct Liar {
     key: KeyPair,
     spec: Arc<ChainSpec>,

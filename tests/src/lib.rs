@@ -57,6 +57,7 @@ pub mod slow_line;
 pub mod strangers;
 mod timers;
 pub mod times;
+pub mod unraised;
 pub mod wait;
 
 // Only the test binaries use it; Cargo.toml says why it is no dev-dependency.

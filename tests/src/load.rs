@@ -42,7 +42,6 @@ fn deadline() -> Duration {
 /// A transfer whose receipt some client got: it must never be lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acknowledged {
-    /// Its hash.
     pub hash: B256,
     /// Height of its block.
     pub block_number: u64,

@@ -12,9 +12,9 @@ use crate::{
 };
 
 /// From the loss of the quorum until blocks are made again.
-pub const RECOVERED: Duration = Duration::from_secs(60);
+pub const RECOVERED: Duration = Duration::from_mins(1);
 /// Timeout of each wait.
-pub const AGAIN: Duration = Duration::from_secs(60);
+pub const AGAIN: Duration = Duration::from_mins(1);
 
 /// The time at which a recovery reached each phase, counted from the loss of the quorum.
 #[derive(Clone, Debug)]

@@ -122,11 +122,22 @@ pub async fn heals(cluster: &mut Cluster) -> anyhow::Result<()> {
 /// # Errors
 /// When the command fails, with what it printed.
 pub async fn operate(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<()> {
+    run(cluster, &[&["registry"], arguments].concat()).await
+}
+
+/// Runs `axolotl nodes VERB LABEL`, and returns once the registry has accepted it.
+///
+/// # Errors
+/// As [`operate`].
+pub async fn change_node(cluster: &Cluster, verb: &str, label: &str) -> anyhow::Result<()> {
+    run(cluster, &["nodes", verb, label, "--no-wait"]).await
+}
+
+async fn run(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<()> {
     let url = cluster.registry_url();
     let port = url.rsplit(':').next().context("no port")?;
     let mut command = tokio::process::Command::new(binaries::axolotl()?);
     command
-        .arg("registry")
         .args(arguments)
         .args(["--data-dir", "registry"])
         .env("PORT", port);

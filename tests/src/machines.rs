@@ -85,7 +85,6 @@ while True:
             heapq.heappush(waiting, (last[end], number, opposite[end], frame))
 "#;
 
-/// Some machines.
 pub struct Machines {
     home: TempDir,
     prefix: String,

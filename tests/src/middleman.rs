@@ -55,7 +55,6 @@ pub enum Deceit {
 
 /// The peer, until it is dropped.
 pub struct Middleman {
-    /// Its key.
     pub key: PublicKey,
     /// Its address, with its key.
     pub address: String,

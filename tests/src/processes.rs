@@ -18,12 +18,10 @@ const TAIL_LINES: usize = 40;
 /// A living process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
-    /// Process id.
     pub pid: u32,
     /// File name of its program; that of a registry is `axolotl-registry`, however it was started,
     /// and that of a gateway `axolotl-gateway`.
     pub program: String,
-    /// Its environment.
     pub environment: Vec<(String, String)>,
 }
 

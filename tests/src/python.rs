@@ -14,7 +14,7 @@ use tokio::{process::Command, sync::OnceCell};
 use crate::{binaries, setup::lock};
 
 /// Timeout for the installation of packages.
-const INSTALL: Duration = Duration::from_secs(600);
+const INSTALL: Duration = Duration::from_mins(10);
 
 /// The distribution's interpreter. One from pyenv lacks profile-guided optimisation, and takes a quarter more time.
 const PYTHON: &str = "/usr/bin/python3";

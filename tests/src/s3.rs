@@ -21,7 +21,7 @@ pub const SECRET: &str = "secret-of-the-bucket";
 /// The access key of [`S3Server::credentials`], and one to replace it.
 pub const KEY_IDS: [&str; 2] = [KEY_ID, "renewed"];
 const KEY_ID: &str = "archiver";
-const START: Duration = Duration::from_secs(120);
+const START: Duration = Duration::from_mins(2);
 
 /// The servers in the process. Each has a port for HTTP, and the next one for gRPC.
 const SERVERS: [&str; 4] = ["s3", "master", "volume", "filer"];

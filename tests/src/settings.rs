@@ -109,7 +109,6 @@ pub fn sample(setting: &Setting, secrets: &Secrets) -> anyhow::Result<Option<Str
         | "BACKUP_URL"
         | "BOOTSTRAP_PEERS"
         | "DEV_CHAIN_ID"
-        | "DOCKER_JOIN_VOLUME"
         | "FOLLOW"
         | "GATEWAY_URL"
         | "GENESIS_FILE"

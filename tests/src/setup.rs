@@ -4,7 +4,6 @@ use std::{fs::File, path::PathBuf};
 
 use anyhow::Context;
 use axolotl_common::registry_api::{NodeState, StatusResponse};
-use rustix::fs::{FlockOperation, flock};
 
 /// What a cluster is started with.
 #[derive(Clone, Debug)]
@@ -66,7 +65,7 @@ pub(crate) async fn lock(kind: &str) -> anyhow::Result<File> {
         .open(&path)
         .with_context(|| format!("opening {}", path.display()))?;
     tokio::task::spawn_blocking(move || {
-        flock(&file, FlockOperation::LockExclusive)?;
+        file.lock()?;
         anyhow::Ok(file)
     })
     .await?

@@ -42,7 +42,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// Filters that are made before the attack counts as under way: twice as many as a node keeps.
 const FILTERS: usize = 2_000;
 /// Deadline for that.
-const FILTERS_MADE: Duration = Duration::from_secs(120);
+const FILTERS_MADE: Duration = Duration::from_mins(2);
 /// Time for a validator to be replaced.
 const REPLACED: Duration = Duration::from_secs(30);
 /// Honest calls between two looks at the registry: about a second.

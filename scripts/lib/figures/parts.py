@@ -636,7 +636,7 @@ def upgrade(chain: Chain) -> Figures:
         return bool(status()["upgrade"]["phase"] != "upgrading")
 
     with chain.load(100, 200):
-        chain.run("registry", "upgrade", "start", release, "--data-dir", chain.home / "registry")
+        chain.run("upgrade", release, "--no-wait", "--data-dir", chain.home / "registry")
         chain.wait("the upgrade", has_ended)
     outcome = status()["upgrade"]
     require(outcome["phase"] == "completed", f"the upgrade ended as {outcome}")

@@ -25,6 +25,8 @@ LOG_TAIL_LINES = 12
 BASE_INTERVAL = "10s"
 KEPT_BASES = 2
 
+VALIDATORS = ("node1", "node2", "node3", "node4")
+
 
 @dataclass(frozen=True)
 class Release:
@@ -62,10 +64,6 @@ class Site:
     def password(self) -> Path:
         return self.chain.directory / "backup.pass"
 
-    @property
-    def template(self) -> Path:
-        return self.chain.directory / "template.json"
-
     def run(self, release: Release, *arguments: object) -> str:
         return self.chain.run(*arguments, program=release.program, timeout_s=STEP_TIMEOUT_S)
 
@@ -92,7 +90,7 @@ class Site:
         self.password.touch(0o600)
         self.password.write_text("the password of a throwaway archive\n")
         if self.is_unraised:
-            self._write_unraised_template(release)
+            self._found_unraised(release)
 
         self.start_registry(release)
         self.wait("the validators", lambda: require(is_settled(), "some do not vote"))
@@ -110,7 +108,6 @@ class Site:
             "BACKUP_KEEP": str(KEPT_BASES),
         }
         if self.is_unraised:
-            settings["GENESIS_TEMPLATE_FILE"] = str(self.template)
             # This is no development chain, so its nodes serve no follower by default.
             settings["NODE_ENV"] = "SERVE_FOLLOWERS=true"
 
@@ -176,12 +173,21 @@ class Site:
                 lines += [f"== {name}", *log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:]]
         return "\n".join(lines)
 
-    def _write_unraised_template(self, release: Release) -> None:
-        """A chain gets no oldest release if its template allows 0.5, which knows neither of these fields."""
-        template = json.loads(self.run(release, "genesis", "template", "--chain-id", 4242, "--dev"))
-        template["axolotl"].pop("developmentMode", None)
-        template["axolotl"]["compactStorage"] = False
-        self.template.write_text(json.dumps(template))
+    def _found_unraised(self, release: Release) -> None:
+        """No program founds such a chain, so the registry adopts a finished genesis, and starts the nodes that have its keys."""
+        key_file, genesis_file = self.chain.directory / "authority.key", self.chain.directory / "genesis.json"
+        authority = json.loads(self.run(release, "authority", "new-key", key_file, "--json"))
+        flags = ["--chain-id=4242", "--dev", f"--authority-key={authority['public_key']}"]
+        for label in VALIDATORS:
+            directory = self.chain.home / "nodes" / label
+            directory.mkdir(parents=True)
+            keys = json.loads(self.run(release, "keys", "init", "--node-id", label, "--data-dir", directory / "data", "--json"))
+            flags.append(f"--validator={label},{keys['public_key']},{keys['volume_id']}")
+
+        genesis = json.loads(self.run(release, "genesis", "make", *flags))
+        del genesis["axolotl"]["oldestRelease"], genesis["axolotl"]["compactStorage"]
+        genesis_file.write_text(json.dumps(genesis))
+        self.administer(release, "registry", "adopt", "--genesis", genesis_file, "--authority-key", key_file)
 
     def _spawn(self, name: str, release: Release, arguments: list[str], settings: dict[str, str]) -> None:
         with (self.chain.home / f"{name}.log").open("a") as log:

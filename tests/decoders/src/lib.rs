@@ -63,7 +63,7 @@ use self::samples::other_servers;
 /// Largest block of the chains that samples belong to, bytes.
 const MAX_BLOCK_BYTES: usize = 2 << 20;
 /// Timeout of a message that is there already.
-const LATE: Duration = Duration::from_secs(60);
+const LATE: Duration = Duration::from_mins(1);
 /// Memory that reading any input may take, bytes: borsh makes room for 1 MiB of a list of bytes that claims to be longer.
 const FREE_BYTES: u64 = 4 << 20;
 /// Beyond that, bytes of memory for each byte of input. Reading and writing again both count.
@@ -74,7 +74,6 @@ pub fn max_memory(input: &[u8]) -> u64 {
     FREE_BYTES + BYTES_PER_BYTE * input.len() as u64
 }
 
-/// A decoder.
 #[derive(Clone, Copy, Debug)]
 pub struct Decoder {
     /// What it reads.
@@ -208,7 +207,6 @@ fn client_frames(bytes: &[u8]) -> Option<Vec<u8>> {
     })
 }
 
-/// All decoders.
 pub const DECODERS: &[Decoder] = &[
     // Peers.
     Decoder {

@@ -12,7 +12,7 @@ use super::DockerCluster;
 use crate::{Load, checks, events, membership, wait};
 
 /// Timeout for the validators to be as they should.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+const SETTLE_TIMEOUT: Duration = Duration::from_mins(1);
 
 impl DockerCluster {
     /// Returns the labels of the validators, in list order.

@@ -46,7 +46,6 @@ pub struct Loss<'a> {
 
 /// The next epoch.
 pub struct Found {
-    /// Its record.
     pub record: EpochRecord,
     /// From the loss until its first block was seen.
     pub block_after: Duration,

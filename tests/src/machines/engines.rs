@@ -12,7 +12,7 @@ use crate::{
 };
 
 /// Most time for an engine to come up: 2 s on an idle machine.
-const UP: Duration = Duration::from_secs(60);
+const UP: Duration = Duration::from_mins(1);
 /// What begins as the first process of the machine, in its home.
 const ENGINE: &str = "mkdir -p run /run/docker
 mount --bind run /run/docker

@@ -11,7 +11,7 @@ use axolotl_client::{
 use axolotl_tests::{Cluster, checks, cluster::START, load::FEES, processes, wait};
 
 /// Deadline for accepted transactions to be mined, or known again, once the nodes are back.
-const AGAIN: Duration = Duration::from_secs(60);
+const AGAIN: Duration = Duration::from_mins(1);
 /// Transactions that a node has just accepted when it is killed.
 const BURST: u64 = 20;
 

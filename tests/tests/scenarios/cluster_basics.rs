@@ -369,7 +369,7 @@ mod timed {
     #[tokio::test(flavor = "multi_thread")]
     async fn the_scripts_start_within_a_minute() -> anyhow::Result<()> {
         let took = start_and_stop().await?;
-        ensure!(took < Duration::from_secs(60), "the start took {took:?}");
+        ensure!(took < Duration::from_mins(1), "the start took {took:?}");
         Ok(())
     }
 

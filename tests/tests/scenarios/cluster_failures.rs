@@ -17,7 +17,7 @@ const NEXT_BLOCK: Duration = Duration::from_millis(1_500);
 /// The development account that looks whether there are blocks; the load uses those before it.
 const OBSERVER: usize = 9;
 /// Timeout for blocks after any fault.
-const AGAIN: Duration = Duration::from_secs(60);
+const AGAIN: Duration = Duration::from_mins(1);
 /// What a node logs when a leader has missed its round.
 const LATE_ROUND: &str = "a block needed more than one round";
 

@@ -66,8 +66,8 @@ async fn reopen(kept: &Path) -> anyhow::Result<()> {
         .arg(home.join("genesis.json"))
         .arg(home.join("chain.snapshot")))
     .await?;
-    run(Command::new(binaries::registry()?)
-        .arg("restore")
+    run(Command::new(binaries::axolotl()?)
+        .args(["registry", "restore"])
         .arg(home.join("registry.backup"))
         .arg("--password-file")
         .arg(home.join("password"))

@@ -11,7 +11,7 @@ use axolotl_tests::{Cluster, Load, Options, checks, cluster::START, wait};
 use serde_json::json;
 
 /// Timeout of each wait.
-const SOON: Duration = Duration::from_secs(60);
+const SOON: Duration = Duration::from_mins(1);
 /// Blocks from the request to the fork: some seconds under load.
 const NOTICE: u64 = 30;
 

@@ -23,7 +23,7 @@ const REPLACED_SILENT: Duration = Duration::from_secs(25);
 /// A validator that crashed votes again within this.
 const BACK: Duration = Duration::from_secs(5);
 /// Timeout of each wait.
-const AGAIN: Duration = Duration::from_secs(60);
+const AGAIN: Duration = Duration::from_mins(1);
 
 /// Waits until these are the validators and all of them vote.
 async fn wait_validators(

@@ -10,7 +10,7 @@ use axolotl_tests::{
     cluster::START,
     load,
     loss::{self, AGAIN, Timeline},
-    lost_registry::{back_up, heals, lose_store, operate, take_over},
+    lost_registry::{back_up, change_node, heals, lose_store, operate, take_over},
     processes::{self, Signal},
     wait,
 };
@@ -99,16 +99,14 @@ async fn stopped_validators_return_after_a_registry_restart_or_the_nodes_start_c
 
     // One of three is enough for a recovery.
     terminate(&mut cluster, &validators[1..]).await?;
-    let running = operate(&cluster, &["nodes", "start", &validators[0]])
-        .await
-        .err();
+    let running = change_node(&cluster, "start", &validators[0]).await.err();
     ensure!(
         running
             .context("accepted")?
             .to_string()
             .contains("already running")
     );
-    operate(&cluster, &["nodes", "start", &validators[1]]).await?;
+    change_node(&cluster, "start", &validators[1]).await?;
     all_vote(&cluster, &validators[2..]).await?;
     finish(cluster, traffic).await
 }
@@ -250,7 +248,7 @@ async fn the_replacement_of_an_archive_node_is_an_archive_node() -> anyhow::Resu
     cluster.kill_registry().await?;
     cluster.start_registry_with(&node_env("STATE_HISTORY=128"))?;
     cluster.wait_healthy(1, START).await?;
-    operate(&cluster, &["nodes", "drain", "node1"]).await?;
+    change_node(&cluster, "drain", "node1").await?;
     loss::recovered(&cluster, &["node1".to_owned()], 1, &mut Timeline::begin()).await?;
     let voters = cluster.voters().await?;
     load::transact(&voters[0], 0, AGAIN).await?;

@@ -1,6 +1,8 @@
-//! Every command, flag, variable, route, JSON field and metric in `tests/releases/surface-*.txt` is still offered.
+//! Every command, flag, variable, route, JSON field and metric in `tests/releases/surface.txt` is still offered.
+//!
+//! With `AXOLOTL_RECORD_SURFACE=1`, a run that passes replaces the list by this program's names.
 
-use std::{collections::BTreeSet, fs, time::Duration};
+use std::{collections::BTreeSet, env, fs, time::Duration};
 
 use anyhow::{Context, ensure};
 use axolotl_tests::{
@@ -11,19 +13,15 @@ use axolotl_tests::{
 use serde_json::Value;
 use tokio::process::Command;
 
-/// Lines in the form of those lists.
+const LIST: &str = "tests/releases/surface.txt";
+
+/// Lines in the form of that list.
 type Surface = BTreeSet<String>;
 
 fn released() -> anyhow::Result<Surface> {
-    let mut lines = Surface::new();
-    for entry in fs::read_dir(binaries::repository().join("tests/releases"))? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "txt") {
-            lines.extend(fs::read_to_string(path)?.lines().map(str::to_owned));
-        }
-    }
-    ensure!(!lines.is_empty(), "tests/releases has no list");
-    Ok(lines)
+    let list = fs::read_to_string(binaries::repository().join(LIST))?;
+    ensure!(!list.is_empty(), "the list is empty");
+    Ok(list.lines().map(str::to_owned).collect())
 }
 
 /// Adds a command with the flags and variables in its help, if it exists.
@@ -110,6 +108,21 @@ async fn served(cluster: &Cluster) -> anyhow::Result<Surface> {
     Ok(surface)
 }
 
+/// Writes the list of this program: the commands in the reference, and what a chain serves.
+async fn record(cluster: &Cluster) -> anyhow::Result<()> {
+    let mut surface = served(cluster).await?;
+    let reference = fs::read_to_string(binaries::repository().join("docs/cli.md"))?;
+    let commands = reference
+        .lines()
+        .filter_map(|line| line.strip_prefix("$ ")?.strip_suffix(" --help"));
+    for command in commands {
+        add_command(&mut surface, command).await?;
+    }
+
+    let list = String::from_iter(surface.into_iter().map(|line| line + "\n"));
+    Ok(fs::write(binaries::repository().join(LIST), list)?)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_command_and_served_name_of_the_released_interface_still_exists() -> anyhow::Result<()>
 {
@@ -130,5 +143,9 @@ async fn every_command_and_served_name_of_the_released_interface_still_exists() 
         Ok(())
     })
     .await?;
+
+    if env::var_os("AXOLOTL_RECORD_SURFACE").is_some() {
+        record(&cluster).await?;
+    }
     cluster.finish().await
 }

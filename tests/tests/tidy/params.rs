@@ -20,7 +20,6 @@ const READERS_OF_INITIAL_PARAMS: [&str; 17] = [
     // They begin with them, and apply records.
     "node/chain/src/chain",
     "node/chain/src/follow",
-    "node/chain/src/format",
     "node/ledger/src/params",
     "node/txpool/src/lib",
     "registry/core/src/kernel/membership",

@@ -138,7 +138,7 @@ async fn a_replacement_validator_has_the_txpool_and_revert_reasons_but_not_the_o
     machine.up(&[]).await?;
 
     let drained = machine
-        .type_in("registry nodes drain node1 --data-dir chain/registry")
+        .type_in("nodes drain node1 --no-wait --data-dir chain/registry")
         .await?;
     ensure!(
         drained.contains("state of blocks 0 to") && drained.contains("archive observer"),

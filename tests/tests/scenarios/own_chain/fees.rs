@@ -26,9 +26,7 @@ async fn start(flags: &str) -> anyhow::Result<(Machine, Application)> {
 
 async fn set(machine: &Machine, values: &str) -> anyhow::Result<String> {
     machine
-        .type_in(&format!(
-            "registry params set {values} --data-dir chain/registry"
-        ))
+        .type_in(&format!("params set {values} --data-dir chain/registry"))
         .await
 }
 
@@ -135,7 +133,11 @@ async fn commands_and_wallets_can_send_right_after_the_minimum_base_fee_is_raise
             app.rpc.url()
         ))
         .await?;
-    set(&machine, "base-fee-floor=200gwei min-block-interval=0").await?;
+    set(
+        &machine,
+        "base-fee-floor=200gwei min-block-interval=0 --no-wait",
+    )
+    .await?;
     wait::until(
         "a head with the new fee, long before an empty block is due",
         std::time::Duration::from_secs(30),

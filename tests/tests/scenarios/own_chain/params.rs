@@ -1,4 +1,4 @@
-//! `axolotl registry params` on a chain from a template, under load.
+//! `axolotl params` on a chain from a template, under load.
 
 /// Takes some thirty blocks and six nodes.
 mod system {
@@ -67,7 +67,7 @@ mod system {
 
         async fn params(&self, line: &str) -> anyhow::Result<String> {
             self.machine
-                .type_in(&format!("registry params {line} --data-dir chain/registry"))
+                .type_in(&format!("params {line} --data-dir chain/registry"))
                 .await
         }
 
@@ -90,7 +90,9 @@ mod system {
 
         /// Sets values that the validators refuse until the offline key approves.
         async fn set_with_approval(&self, values: &str) -> anyhow::Result<ChainParams> {
-            let printed = self.params(&format!("set {values}")).await?;
+            self.params(&format!("set {values} --yes --no-wait"))
+                .await?;
+            let printed = self.params("show").await?;
             ensure!(printed.contains("axolotl authority approve"), "{printed}");
             let status: StatusResponse = self.machine.cluster.get("/status").await?;
             let node = &status.nodes.values().next().context("no node")?.rpc_url;
@@ -253,7 +255,7 @@ mod system {
         let gateway = chain.gateway.clone();
         let load = Load::start(std::slice::from_ref(&gateway), 1).await?;
         let (to, fee) = (TxKind::Call(Address::repeat_byte(1)), FEES.max_fee_per_gas);
-        let too_much = "registry params set gas-limit=20000000000 --data-dir chain/registry";
+        let too_much = "params set gas-limit=20000000000 --data-dir chain/registry";
         chain.machine.refuses(too_much, "no node can store").await?;
 
         // Sizes, intervals and free gas. The block of the large transaction is above the first limit.
@@ -265,11 +267,9 @@ mod system {
             .refuses(to, vec![0; 200_000], fee, "oversized data")
             .await?;
         chain.refuses(to, Vec::new(), 0, "underpriced").await?;
-        let printed = chain
-            .params("set gas-limit=30000000 max-block-bytes=128k")
-            .await?;
+        chain.set("gas-limit=30000000 max-block-bytes=128k").await?;
+        let printed = chain.params("show").await?;
         ensure!(printed.contains("warning: gas-limit=30000000"), "{printed}");
-        chain.settled().await?;
         let values = "max-block-bytes=4m max-transaction-bytes=480k max-code-bytes=48k base-fee-floor=0 \
                       min-block-interval=100ms empty-block-interval=1s";
         ensure!(chain.set(values).await?.empty_block_interval_ms == 1_000);

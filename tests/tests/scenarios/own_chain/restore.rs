@@ -1,4 +1,4 @@
-//! `axolotl up` after losses: of the quorum, of the registry, and of the whole site.
+//! `axolotl up` and `axolotl restore` after losses: of the quorum, of the registry, and of the whole site.
 
 use std::{collections::BTreeSet, fs, time::Duration};
 
@@ -16,7 +16,8 @@ use serde_json::Value;
 
 use super::Machine;
 
-const RESTART: &str = "up --detach --from-snapshot chain.snapshot --genesis genesis.json";
+const RESTART: &str =
+    "restore chain.snapshot --genesis genesis.json --config /dev/null --old-site-is-off";
 /// Each poll may start a program.
 const POLL: Duration = Duration::from_millis(200);
 
@@ -97,7 +98,6 @@ async fn a_chain_that_lost_all_disks_restarts_from_a_snapshot_and_replaces_a_sto
         "{unconfirmed} --accept-data-loss --old-node {}",
         client.url()
     );
-    machine.refuses(&restart, "already holds a chain").await?;
 
     machine.up(&[]).await?;
     let lost = load::transact(&client, 1, START).await?;

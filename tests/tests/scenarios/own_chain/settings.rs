@@ -159,11 +159,8 @@ async fn tls_and_token_settings_apply_to_a_replacement_node_and_after_a_restart_
     })
     .await?;
 
-    let port = machine.cluster.ports().registry;
     machine
-        .type_in(&format!(
-            "registry nodes drain node2 --data-dir chain/registry --port {port}"
-        ))
+        .type_in("nodes drain node2 --no-wait --data-dir chain/registry")
         .await?;
     wait::until_polling("a protected replacement", START, CALL / 10, async || {
         let validators = protected(&machine, &secrets.token).await?;

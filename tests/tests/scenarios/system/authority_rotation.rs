@@ -12,7 +12,7 @@ use axolotl_tests::{
 use super::{
     offline_keys::{axolotl, new_key, wait_validators},
     receipt_proofs::prove,
-    store_in_etcd::{refused, registry},
+    store_in_etcd::{axolotl, refused, registry},
 };
 
 const APPOINT: &str = "store appoint --authority-key new.key --appointment new.json";
@@ -80,6 +80,11 @@ impl Site {
         registry(&self.first, words, &Vec::new()).await
     }
 
+    async fn change_node(&self, verb: &str, label: &str) -> anyhow::Result<String> {
+        let words = format!("nodes {verb} {label} --yes --no-wait");
+        axolotl(&self.first, &words, &Vec::new()).await
+    }
+
     /// Copies files to the second replica's home.
     fn share(&self, names: &[&str]) -> anyhow::Result<()> {
         for name in names {
@@ -109,9 +114,7 @@ impl Site {
             .into();
         self.first.start_hand(&node)?;
         self.wait_for(label, |_| true).await?;
-        self.operate(&format!("nodes approve {label}"))
-            .await
-            .map(drop)
+        self.change_node("approve", label).await.map(drop)
     }
 
     async fn wait_for(&self, label: &str, wanted: fn(NodeState) -> bool) -> anyhow::Result<()> {
@@ -197,8 +200,8 @@ async fn registry_replicas_rotate_the_authority_key_under_load_and_keep_node_ban
         .remove("node6")
         .context("no node6")?;
     site.first.kill("node6").await?;
-    site.operate("nodes revoke node6").await?;
-    site.operate("nodes remove node6").await?;
+    site.change_node("revoke", "node6").await?;
+    site.change_node("remove", "node6").await?;
     site.wait_barred("node1", &barred, 0).await?;
 
     site.rotate().await?;

@@ -100,7 +100,7 @@ async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()
     let traffic = Load::start(std::slice::from_ref(&gateway), 4).await?;
     traffic.unthrottle();
     shell
-        .run("registry scale --observers 1 --data-dir chain/registry")
+        .run("scale --observers 1 --no-wait --data-dir chain/registry")
         .await?;
     wait::until("an observer with every block", START, async || {
         let sources = shell.0.get::<StatusResponse>("/status").await?.nodes;
@@ -158,7 +158,7 @@ async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()
     ensure!(shown.contains(&format!("up to block {height}\n")));
 
     let restore = format!(
-        "up --detach --accept-data-loss --from-snapshot {}",
+        "restore {} --old-site-is-off --accept-data-loss",
         path_of(&backup)?
     );
     shell.run("down --wipe").await?;
@@ -167,9 +167,6 @@ async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()
             &format!("{restore} --password-file typo"),
             "password is wrong",
         )
-        .await?;
-    shell
-        .refuses("up --detach --from-snapshot backups", "not a backup")
         .await?;
     shell
         .run(&format!("{restore} --password-file pass"))

@@ -41,7 +41,7 @@ async fn with_a_long_block_period_a_validator_executes_a_block_in_parts_before_i
         node.send_raw(&signed.raw).await?;
         hashes.push(signed.hash);
     }
-    wait::until("the last call", Duration::from_secs(120), async || {
+    wait::until("the last call", Duration::from_mins(2), async || {
         let receipts = node.receipts(&hashes[..1]).await?;
         receipts[0].as_ref().context("it has no receipt").map(drop)
     })

@@ -19,7 +19,7 @@ use serde_json::json;
 use crate::own_chain::Machine;
 
 /// Timeout for the tests: two of them wait for a new validator.
-const RUN: Duration = Duration::from_secs(600);
+const RUN: Duration = Duration::from_mins(10);
 /// The address whose history the explorer pages through.
 const PAYEE: Address = Address::repeat_byte(0xab);
 const PAYMENTS: u64 = 10_000;

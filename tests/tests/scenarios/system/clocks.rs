@@ -7,7 +7,7 @@ use axolotl_common::registry_api::{NodeState, StatusResponse};
 use axolotl_tests::{Hands, Load, checks, clock::Clock, monitoring::Monitoring, wait};
 
 /// Timeout of each wait.
-const AGAIN: Duration = Duration::from_secs(60);
+const AGAIN: Duration = Duration::from_mins(1);
 /// The clock that is wrong.
 const WRONG: &str = "node4";
 /// How far it is ahead, one setting after the other, seconds: 10 s, 10 minutes, a day, then set back.

@@ -9,7 +9,7 @@ use std::{path::Path, time::Duration};
 use axolotl_tests::{Cluster, python, rounds};
 
 /// Timeout for the tests of one chain.
-const RUN: Duration = Duration::from_secs(600);
+const RUN: Duration = Duration::from_mins(10);
 /// Chains of the long run, with 1,000 random transactions each. The specification copies its whole state for each call and
 /// hashes it for each block: with ten times as many contracts it would take ten times as long for a transaction.
 const CHAINS: usize = 20;

@@ -16,7 +16,7 @@ use super::{
 
 const PAGE: &str = "docs/consortium-by-hand.md";
 /// Timeout for a change of the validators, a recovery included.
-const CHANGED: Duration = Duration::from_secs(120);
+const CHANGED: Duration = Duration::from_mins(2);
 /// The registry's machine.
 const REGISTRY: u8 = 9;
 /// The machine of the registry that the owners appoint.
@@ -126,10 +126,16 @@ impl Consortium {
         Ok(())
     }
 
-    async fn params(&self, line: &str, expected: &str) -> anyhow::Result<()> {
-        let script = format!("cd ~/axolotl && axolotl registry params {line}");
-        let said = self.machines.run(REGISTRY, &script).await?;
-        ensure!(said.contains(expected), "{said}");
+    async fn params(&self, line: &str) -> anyhow::Result<String> {
+        let script = format!("cd ~/axolotl && axolotl params {line}");
+        self.machines.run(REGISTRY, &script).await
+    }
+
+    /// Proposes values, which must then wait for the owners.
+    async fn propose(&self, values: &str) -> anyhow::Result<()> {
+        self.params(&format!("set {values} --no-wait")).await?;
+        let shown = self.params("show").await?;
+        ensure!(shown.contains("axolotl owner changes"), "{shown}");
         Ok(())
     }
 
@@ -147,12 +153,10 @@ impl Consortium {
 
     /// Withdraws one proposal. Another takes effect with the third of four approvals.
     async fn change_gas_limit(&self) -> anyhow::Result<()> {
-        let waits = "axolotl owner changes";
-        self.params("set block-reward=1ether", waits).await?;
-        self.params("cancel", "a block has carried the record")
-            .await?;
-        self.params(&format!("set gas-limit={GAS_LIMIT}"), waits)
-            .await?;
+        self.propose("block-reward=1ether").await?;
+        let cancelled = self.params("cancel").await?;
+        ensure!(cancelled.contains("Done: "), "{cancelled}");
+        self.propose(&format!("gas-limit={GAS_LIMIT}")).await?;
         let proposed = self.status().await?.params.context("no parameters")?;
         let record = proposed.pending_record.context("no proposal")?.record_hash;
         let approve = format!("axolotl owner approve {record} --key owner.key");

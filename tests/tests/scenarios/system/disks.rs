@@ -171,8 +171,7 @@ async fn outgrow_budget(mut machine: Machine, flags: &[&str]) -> anyhow::Result<
     ensure!(complete(&status) == copies, "{status:?}");
 
     let drained = NodeId::numbered(copies[0]);
-    let port = machine.cluster.ports().registry;
-    let drain = format!("registry nodes drain {drained} --data-dir chain/registry --port {port}");
+    let drain = format!("nodes drain {drained} --no-wait --data-dir chain/registry");
     machine.type_in(&drain).await?;
     let status = status_until(&machine, "the drained full copy to stop", |status| {
         status

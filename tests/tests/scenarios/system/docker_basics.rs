@@ -87,6 +87,10 @@ async fn the_compose_file_starts_a_chain() -> anyhow::Result<()> {
     // The health checks of the images pass.
     cluster.exec("node1", &["axolotl", "health"]).await?;
     cluster
+        .exec("registry", &["axolotl", "registry", "health"])
+        .await?;
+    // An upgrade keeps the Compose file of 0.7, whose health check names the link.
+    cluster
         .exec("registry", &["axolotl-registry", "health"])
         .await?;
     cluster.finish().await
@@ -299,7 +303,7 @@ mod timed {
     #[tokio::test(flavor = "multi_thread")]
     async fn the_scripts_start_containers_within_a_minute() -> anyhow::Result<()> {
         let took = start_and_stop().await?;
-        ensure!(took < Duration::from_secs(60), "the start took {took:?}");
+        ensure!(took < Duration::from_mins(1), "the start took {took:?}");
         Ok(())
     }
 }

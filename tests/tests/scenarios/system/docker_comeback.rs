@@ -7,7 +7,7 @@ use axolotl_common::{membership::RecordKind, registry_api::NodeState};
 use axolotl_tests::{DockerCluster, Timers, docker::docker, membership, wait};
 
 /// Timeout of each wait.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_mins(2);
 /// Too many for a recovery, so they keep their seats.
 const STOPPED: [&str; 3] = ["node2", "node3", "node4"];
 
@@ -36,13 +36,13 @@ async fn stopped_containers_come_back_and_a_lost_store_creates_no_second_chain()
     let traffic = cluster.load(2).await?;
     let operate = async |words: &[&str]| {
         cluster
-            .exec("registry", &[&["axolotl-registry"], words].concat())
+            .exec("registry", &[&["axolotl"], words].concat())
             .await
     };
 
     // A start after a shutdown starts every validator.
     stop_three(&cluster).await?;
-    operate(&["shutdown"]).await?;
+    operate(&["registry", "shutdown"]).await?;
     cluster.do_to(&["restart"], "registry").await?;
     for label in STOPPED {
         cluster.wait_voting(label, 2, TIMEOUT).await?;
@@ -52,7 +52,7 @@ async fn stopped_containers_come_back_and_a_lost_store_creates_no_second_chain()
     // So does an operator, one at a time. The last may have lost its seat by then.
     stop_three(&cluster).await?;
     for label in STOPPED {
-        operate(&["nodes", "start", label]).await?;
+        operate(&["nodes", "start", label, "--no-wait"]).await?;
     }
     for label in STOPPED {
         cluster

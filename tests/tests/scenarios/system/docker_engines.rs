@@ -13,7 +13,7 @@ use axolotl_tests::{limit, machines::Machines, wait};
 
 const REGISTRY: u8 = 9;
 /// Timeout of what has no bound of its own.
-const AGAIN: Duration = Duration::from_secs(120);
+const AGAIN: Duration = Duration::from_mins(2);
 /// From the loss of a machine until a replacement votes: the silence alone takes `UNHEALTHY_AFTER`, 15 s.
 const REPLACED: Duration = Duration::from_secs(25);
 /// Twice the time after which a stopped validator is replaced.
@@ -21,7 +21,7 @@ const STOPPED: Duration = Duration::from_secs(3);
 const SERVE: &str = "mkdir -p ~/axolotl && cd ~/axolotl
 TLS_PORT=9443 RUNTIME=docker DOCKER_IMAGE=axolotl-node:test NODE_REGISTRY_URL=https://10.0.0.9:9443 \
 DOCKER_HOSTS=a=tcp://10.0.0.1:2375,b=tcp://10.0.0.2:2375,c=tcp://10.0.0.3:2375,d=tcp://10.0.0.4:2375 \
-axolotl-registry serve";
+axolotl registry serve";
 
 /// Waits until four validators vote whose zones are as `wanted` says, and the chain has reached `height`. After a recovery
 /// they report that they vote before their first block is final.

@@ -26,7 +26,7 @@ const REPLACED_SILENT: Duration = Duration::from_secs(25);
 /// A validator that crashed votes again within this.
 const BACK: Duration = Duration::from_secs(5);
 /// Timeout of each wait.
-const AGAIN: Duration = Duration::from_secs(60);
+const AGAIN: Duration = Duration::from_mins(1);
 
 /// Waits until somebody new has the seat of `gone`, one of the validators `before` it went; returns who. A
 /// standby may have the seat before anybody can look.
@@ -368,19 +368,15 @@ async fn an_image_that_cannot_run_causes_no_restart_storm() -> anyhow::Result<()
     // The right image again: it is used for the next start.
     cluster.set("DOCKER_IMAGE", "axolotl-node:test");
     cluster.compose(&registry_alone).await?;
-    let labels = wait::until(
-        "node4 to be replaced",
-        Duration::from_secs(120),
-        async || {
-            let labels = cluster.validators().await?;
-            ensure!(
-                !labels.contains(&"node4".to_owned()),
-                "{:?}",
-                cluster.status().await?.planned_work
-            );
-            Ok(labels)
-        },
-    )
+    let labels = wait::until("node4 to be replaced", Duration::from_mins(2), async || {
+        let labels = cluster.validators().await?;
+        ensure!(
+            !labels.contains(&"node4".to_owned()),
+            "{:?}",
+            cluster.status().await?.planned_work
+        );
+        Ok(labels)
+    })
     .await?;
     let events = cluster.events().await?.into_iter().rev();
     let events: Vec<String> = events.map(|event| event.message).collect();

@@ -29,12 +29,12 @@ const REPLACED: Duration = Duration::from_secs(25);
 /// From the loss of a quorum until all validators of the next epoch vote.
 const RECOVERED: Duration = Duration::from_secs(90);
 /// Timeout of what has no bound of its own.
-const AGAIN: Duration = Duration::from_secs(120);
+const AGAIN: Duration = Duration::from_mins(2);
 /// Timeout for the registry to act on another machine: Kubernetes gives a machine up after 40 s, the pod tolerates that for 30 s,
 /// and the lease lasts for 15 s. Then a validator that was on the machine is replaced.
-const MOVED: Duration = Duration::from_secs(240);
+const MOVED: Duration = Duration::from_mins(4);
 /// More than any fault takes: for how long something is watched that must not happen.
-const WATCHED: Duration = Duration::from_secs(900);
+const WATCHED: Duration = Duration::from_mins(15);
 /// Polling interval; longer than the default, to keep the load on the API server low.
 const POLL: Duration = Duration::from_millis(250);
 /// Transfers that must be acknowledged after each fault.
@@ -286,9 +286,9 @@ async fn pull_in_vain(cluster: &KubernetesCluster, load: &Load) -> anyhow::Resul
     let before = cluster.pods_at_rest().await?;
     // Nothing listens there, in the machine's own network namespace.
     let image = "127.0.0.1:1/axolotl-node:none";
-    cluster.operate(&["upgrade", "start", image]).await?;
+    cluster.operate(&["upgrade", image, "--no-wait"]).await?;
     cannot_heal(cluster, "ImagePull").await?;
-    cluster.operate(&["upgrade", "abort"]).await?;
+    cluster.operate(&["upgrade", "abort", "--no-wait"]).await?;
     all_vote(cluster, AGAIN).await?;
     let after = cluster.pods_at_rest().await?;
     ensure!(after.keys().eq(before.keys()), "{before:?}, then {after:?}");
@@ -424,7 +424,7 @@ async fn lose_the_api_server(cluster: &KubernetesCluster, load: &Load) -> anyhow
     let before = cluster.pods_at_rest().await?;
     cluster.command(&["api-off"]).await?;
     // The time itself is what is tested.
-    wait::span(Duration::from_secs(120)).await;
+    wait::span(Duration::from_mins(2)).await;
     load.wait_for_more(SOME, AGAIN).await?;
     cluster.command(&["api-on"]).await?;
     all_ready(cluster).await?;
@@ -437,7 +437,7 @@ async fn lose_the_api_server(cluster: &KubernetesCluster, load: &Load) -> anyhow
 async fn upgrade(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
     let begun = Instant::now();
     let upgraded = async {
-        let start = ["upgrade", "start", NEXT_RELEASE];
+        let start = ["upgrade", NEXT_RELEASE, "--no-wait"];
         cluster.operate(&start).await?;
         wait::until_polling("the upgrade", 2 * AGAIN, POLL, async || {
             let upgrade = cluster.status().await?.latest_upgrade;
@@ -457,7 +457,9 @@ async fn upgrade(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()>
 async fn scale(cluster: &KubernetesCluster, load: &Load) -> anyhow::Result<()> {
     for target in [7, VALIDATORS] {
         let begun = Instant::now();
-        cluster.operate(&["scale", &target.to_string()]).await?;
+        cluster
+            .operate(&["scale", &target.to_string(), "--no-wait"])
+            .await?;
         let what = format!("{target} validators");
         cluster
             .settled(&what, AGAIN, |now| now.len() == target)
@@ -511,7 +513,7 @@ async fn lose_the_volume_of_the_registry(
     load.wait_for_more(SOME, AGAIN).await?;
     cluster.apply().await?;
     let taken = wait::until_polling("the registry to take over", AGAIN, POLL, async || {
-        cluster.operate(&["take-over"]).await
+        cluster.operate(&["registry", "take-over"]).await
     })
     .await?;
     println!("{taken}");
@@ -637,7 +639,12 @@ async fn play(round: usize, faults: &[&str]) -> anyhow::Result<()> {
         "MEASURED kubectl apply: {VALIDATORS} validators vote after {:.1?}",
         begun.elapsed()
     );
-    println!("{}", cluster.operate(&["kubernetes", "check"]).await?);
+    println!(
+        "{}",
+        cluster
+            .operate(&["registry", "kubernetes", "check"])
+            .await?
+    );
     let voters: Vec<_> = cluster.voters().await?.into_values().collect();
     let load = Load::start(&voters, 2).await?;
     load.wait_for_more(SOME, AGAIN).await?;

@@ -20,7 +20,7 @@ const LIMIT_BYTES: u64 = 512 << 20;
 /// So many connections are ended by the node, and opened again, before the test ends.
 const ENDED: usize = 50;
 /// Deadline for that, beside other tests. It takes up to 90 s alone.
-const DEADLINE: Duration = Duration::from_secs(240);
+const DEADLINE: Duration = Duration::from_mins(4);
 /// What a short run tries alone: one attack on a node, one on the registry. All of them together are in `under_siege`.
 const ALONE: [Attack; 2] = [Attack::HeavyCalls, Attack::UnfinishedRequests];
 

@@ -21,7 +21,7 @@ const VALIDATORS: [&str; 4] = ["node1", "node2", "node3", "node4"];
 /// Timeout for either.
 const DEADLINE: Duration = Duration::from_secs(30);
 /// Timeout for load to go on.
-const AGAIN: Duration = Duration::from_secs(60);
+const AGAIN: Duration = Duration::from_mins(1);
 
 /// The head of a validator and its key.
 async fn head_of(cluster: &DockerCluster, label: &str) -> anyhow::Result<(Height, PublicKey)> {

@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::process::Command;
 
 /// Replacements vote, and transfers go on, within this.
-const SOON: Duration = Duration::from_secs(60);
+const SOON: Duration = Duration::from_mins(1);
 /// Transfers that must be acknowledged before and after each change.
 const SOME: usize = 4;
 

@@ -24,13 +24,13 @@ use axolotl_tests::{
 };
 
 /// From the loss of the quorum until blocks are made again, each time.
-const RECOVERED: Duration = Duration::from_secs(60);
+const RECOVERED: Duration = Duration::from_mins(1);
 /// The same where only silence reveals the loss: that alone takes `UNHEALTHY_AFTER`.
 const RECOVERED_SILENT: Duration = Duration::from_secs(90);
 /// From the start of stopped validators that make a quorum again until blocks are made.
 const BACK: Duration = Duration::from_secs(15);
 /// Timeout of each wait.
-const AGAIN: Duration = Duration::from_secs(60);
+const AGAIN: Duration = Duration::from_mins(1);
 /// Longer than any veto, and than a silent node is waited for: nothing may happen in it.
 const A_WHILE: Duration = Duration::from_secs(30);
 /// Transfers that must be acknowledged before and after.

@@ -8,7 +8,7 @@ use axolotl_common::registry_api::{UpgradePhase, UpgradeStatus};
 use axolotl_tests::{DockerCluster, docker::docker};
 
 /// Timeout of one upgrade of four nodes, or of its way back.
-const OVER: Duration = Duration::from_secs(180);
+const OVER: Duration = Duration::from_mins(3);
 const NODES: [&str; 4] = ["node1", "node2", "node3", "node4"];
 
 /// Makes an image with the program under test and one more instruction, and so with an id of its own.
@@ -24,7 +24,7 @@ async fn image(name: &str, instruction: &str) -> anyhow::Result<()> {
 /// Upgrades all nodes by the command of the documentation, and waits until that is over. Returns its result, and how many
 /// validators voted at least.
 async fn upgrade(cluster: &DockerCluster, image: &str) -> anyhow::Result<(UpgradeStatus, usize)> {
-    let start = ["axolotl-registry", "upgrade", "start", image];
+    let start = ["axolotl", "upgrade", image, "--no-wait"];
     println!("{}", cluster.exec("registry", &start).await?);
     let least = Cell::new(NODES.len());
     let what = format!("the upgrade to {image}");

@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 /// A validator that was stopped is replaced within this.
-const REPLACED: Duration = Duration::from_secs(60);
+const REPLACED: Duration = Duration::from_mins(1);
 /// Requests of each kind that are timed.
 const TIMED: usize = 1_000;
 /// Connections that do nothing.

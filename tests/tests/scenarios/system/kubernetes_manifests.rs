@@ -5,7 +5,7 @@ use std::time::Duration;
 use axolotl_tests::python;
 
 /// Timeout for the tests.
-const RUN: Duration = Duration::from_secs(120);
+const RUN: Duration = Duration::from_mins(2);
 
 #[tokio::test]
 async fn manifests_pass_strict_schemas() -> anyhow::Result<()> {

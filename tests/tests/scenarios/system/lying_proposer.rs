@@ -35,9 +35,9 @@ const TERM: u64 = 2;
 /// As much as chains of earlier releases allow: seconds of hashing in one block.
 const GAS_LIMIT: u64 = 300_000_000;
 /// Timeout for each of the honest to have seen each lie.
-const SHOWN: Duration = Duration::from_secs(120);
+const SHOWN: Duration = Duration::from_mins(2);
 /// Timeout for further transfers while the liar goes on.
-const FINAL: Duration = Duration::from_secs(60);
+const FINAL: Duration = Duration::from_mins(1);
 const MORE_TRANSFERS: usize = 30;
 /// What no node's memory may pass, kB.
 const MEMORY_KB: u64 = 300_000;

@@ -31,7 +31,7 @@ use tokio::{
 /// Blocks of a real chain that are written once more and compared.
 const COMPARED: u64 = 200;
 /// Timeout for a command that measures or fills.
-const COMMAND: Duration = Duration::from_secs(120);
+const COMMAND: Duration = Duration::from_mins(2);
 /// A node pings every 30 s, and closes a connection that has not answered until the next ping.
 const PINGS: Duration = Duration::from_secs(61);
 

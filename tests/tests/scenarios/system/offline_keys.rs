@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 /// Timeout of each wait.
-const AGAIN: Duration = Duration::from_secs(60);
+const AGAIN: Duration = Duration::from_mins(1);
 /// For this long a change without approvals is watched: the registry hands it over within a second.
 const WATCHED: Duration = Duration::from_secs(10);
 

@@ -16,7 +16,7 @@ use serde::Deserialize;
 use self::site::{Loss, Site};
 
 /// Timeout for the old blocks, which return at one a second.
-const RETURNED: Duration = Duration::from_secs(240);
+const RETURNED: Duration = Duration::from_mins(4);
 
 /// Checks that the strict check passes only while every old receipt and log is served, and waits until it does.
 async fn returns(site: &Site) -> anyhow::Result<()> {

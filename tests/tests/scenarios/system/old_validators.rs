@@ -53,7 +53,7 @@ async fn nodes(hands: &Hands, arguments: &[&str]) -> anyhow::Result<()> {
 async fn reported(hands: &Hands, labels: &[String]) -> anyhow::Result<()> {
     wait::until("the former validators in the status", START, async || {
         let status: StatusResponse = hands.cluster.get("/status").await?;
-        let mut conditions = status.health_conditions.iter().flatten();
+        let mut conditions = status.health_conditions.iter();
         let back = conditions.find(|one| one.code == "former_validator_back");
 
         let is_reported = back.is_some_and(|one| {

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use tokio::{process::Command, time::timeout};
 
 /// Time for one command, an upgrade of all nodes included.
-const TIMEOUT: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_mins(3);
 const UP: &str = "axolotl up --detach --silent";
 const BOB: &str = "0x000000000000000000000000000000000000b0b0";
 
@@ -169,7 +169,9 @@ async fn daily_work(
     shell.run("axolotl nodes remove node3 --yes").await?;
     ensure!(shell.state("node3").await?.is_none());
 
-    shell.run("axolotl scale 4; axolotl registry scale 4; axolotl registry forks; axolotl registry tokens list; axolotl nodes").await?;
+    shell
+        .run("axolotl scale 4; axolotl registry forks; axolotl registry tokens list; axolotl nodes")
+        .await?;
     shell
         .run("axolotl backup backups --password-file password --cpu-percent 100")
         .await?;
@@ -295,7 +297,7 @@ async fn a_command_reaches_the_named_one_of_two_chains() -> anyhow::Result<()> {
 let shell = Shell::without_docker()?;
 fs::write(shell.home.path().join("second.toml"), "gateway_port = 8645\nregistry_port = 9190")?;
 let (send, balance) = (format!("axolotl send --dev 0 {BOB}"), format!("axolotl balance {BOB}"));
-shell.run(&format!("{UP} --nodes 1; axolotl registry params show; axolotl log-level info; axolotl registry admin-token")).await?;
+shell.run(&format!("{UP} --nodes 1; axolotl params show; axolotl log-level info; axolotl registry admin-token")).await?;
 shell.says(1, &format!("{send} 1ether --config second.toml"), "8645").await?;
 let beside_url = format!("REGISTRY_URL=http://127.0.0.1:9090 {send} 1 --config second.toml");
 shell.says(1, &beside_url, "8645").await?;
@@ -307,7 +309,7 @@ shell.run(&format!("{send} 2ether --config second.toml; {send} 3ether --home sec
 shell.says(0, &format!("{balance} --rpc http://127.0.0.1:8645"), " 5").await?;
 shell.says(0, &format!("{balance} --rpc http://127.0.0.1:8545"), " 4").await?;
 for named in ["--config second.toml", "--home second", "--data-dir second/registry"] { shell.says(0, &format!("axolotl status {named}"), ":8645").await?; }
-for change in ["scale 2", "registry scale 2", "nodes drain node1"] {
+for change in ["scale 2", "registry tokens rotate", "nodes drain node1"] {
 let choices = shell.exits(2, &format!("axolotl {change}")).await?;
 ensure!(choices.matches("--home /").count() == 2, "{choices}");
 }
@@ -337,7 +339,7 @@ fs::write(shell.home.path().join("a.toml"), format!("axolotl_home = '~/{home}'")
 shell.run(&format!("flock -n lock {UP} --nodes 1 --config a.toml --port 8645 --registry-port 9190; flock -n lock true")).await?;
 shell.run(&format!("axolotl down --home '{home}'; {UP} --home '{home}'")).await?;
 shell.says(0, "axolotl status --registry http://127.0.0.1:9190", ":8645: ready").await?;
-shell.run(&format!("axolotl registry params show --data-dir '{home}/registry'")).await?;
+shell.run(&format!("axolotl params show --data-dir '{home}/registry'")).await?;
 shell.run(&format!("axolotl send --dev 0 {BOB} 1; axolotl backup b --password-file password")).await.map(drop)
 }).await
 }

@@ -14,7 +14,7 @@ use axolotl_tests::{Cluster, checks, load::FEES, wait};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde_json::{Value, json};
 
-const DEADLINE: Duration = Duration::from_secs(120);
+const DEADLINE: Duration = Duration::from_mins(2);
 const CONNECTIONS: usize = 256;
 const SENDERS: usize = 10;
 

@@ -14,11 +14,11 @@ use axolotl_tests::{
 };
 
 /// Timeout for a chain to start, or a node to catch up.
-const READY: Duration = Duration::from_secs(60);
+const READY: Duration = Duration::from_mins(1);
 /// What machines 1 to 4 do when they join through a registry.
 const JOIN: &str = "machines 1 2 3 4 until it succeeds";
 /// Timeout for a silent validator to be replaced: it is declared failed after 15 s.
-const REPLACED: Duration = Duration::from_secs(60);
+const REPLACED: Duration = Duration::from_mins(1);
 /// Longest time between two blocks while validators are replaced, seconds: an idle chain makes one every 5 s.
 const GAP_MAX: u64 = 10;
 
@@ -220,7 +220,7 @@ async fn the_documented_setup_of_four_machines_with_a_registry_and_custom_accoun
             "machine 5 repeats step 2 of the one before" => {
                 let before = section(OWN, "With a registry for discovery")?;
                 join_like_the_first(&mut machines, 5, &before).await?;
-                let approve = "cd ~/axolotl && axolotl-registry nodes approve node5";
+                let approve = "cd ~/axolotl && axolotl nodes approve node5 --no-wait";
                 machines.until(9, approve, READY).await?;
                 wait_for(&machines, "node5", Role::Standby, READY).await?;
                 machines.unplug(2).await?;

@@ -14,11 +14,11 @@ use axolotl_tests::{binaries, docker, document, ports, processes, python, wait};
 use tokio::process::{Child, Command};
 
 /// Most time to fetch Debian, where no run has done so: two minutes on a machine that also builds.
-const FETCHED: Duration = Duration::from_secs(600);
+const FETCHED: Duration = Duration::from_mins(10);
 /// Most time to make the package: three minutes for packing, after a trial run that may wait as long for its chain.
 const PACKAGED: Duration = Duration::from_secs(360);
 /// Timeout of what the machine and its chain do.
-const READY: Duration = Duration::from_secs(60);
+const READY: Duration = Duration::from_mins(1);
 /// How often the chain is looked at: each look starts a program.
 const POLL: Duration = Duration::from_millis(200);
 /// Most exposure of a service, in tenths, as systemd-analyze(1) rates it: the network and a user of its own are left.

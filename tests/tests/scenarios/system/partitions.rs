@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// A validator whose votes are lost is replaced within this.
 const REPLACED: Duration = Duration::from_secs(45);
 const SERVE: &str = "mkdir -p ~/axolotl && cd ~/axolotl
-BIND_ADDR=0.0.0.0 INSECURE_HTTP=true RUNTIME=none GENESIS_NODES=4 axolotl-registry serve";
+BIND_ADDR=0.0.0.0 INSECURE_HTTP=true RUNTIME=none GENESIS_NODES=4 axolotl registry serve";
 const JOIN: &str = "mkdir -p ~/axolotl && cd ~/axolotl
 scp 10.0.0.9:axolotl/registry-data/join_token .";
 const RUN: &str = "cd ~/axolotl
@@ -48,7 +48,7 @@ async fn join(machines: &mut Machines, numbers: &[u8]) -> anyhow::Result<()> {
     }
     let labels: Vec<String> = numbers.iter().map(|n| format!("node{n}")).collect();
     let approve = format!(
-        "cd ~/axolotl && axolotl-registry nodes approve {}",
+        "cd ~/axolotl && axolotl nodes approve {} --no-wait",
         labels.join(" ")
     );
     machines.until(REGISTRY, &approve, AGAIN).await?;

@@ -13,7 +13,7 @@ use axolotl_tests::{
 use tokio::process::Command;
 
 /// Timeout for what comes about by itself.
-const SOON: Duration = Duration::from_secs(60);
+const SOON: Duration = Duration::from_mins(1);
 
 fn readme(name: &str) -> anyhow::Result<Vec<Step>> {
     let text = std::fs::read_to_string(binaries::repository().join(name))?;

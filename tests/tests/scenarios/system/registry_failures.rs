@@ -23,7 +23,7 @@ use rcgen::{CertificateParams, date_time_ymd};
 use serde_json::json;
 
 /// Timeout for blocks after any fault.
-const AGAIN: Duration = Duration::from_secs(60);
+const AGAIN: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_registry_the_chain_goes_on_and_nodes_come_back() -> anyhow::Result<()> {
@@ -346,8 +346,8 @@ async fn a_port_in_use_is_reported() -> anyhow::Result<()> {
     let cluster = Cluster::prepare(Options::default())?;
     let port = free_port()?;
     let listener = tokio::net::TcpListener::bind(("0.0.0.0", port)).await?;
-    let output = tokio::process::Command::new(axolotl_tests::binaries::registry()?)
-        .arg("serve")
+    let output = tokio::process::Command::new(axolotl_tests::binaries::axolotl()?)
+        .args(["registry", "serve"])
         .env_clear()
         .env("PORT", port.to_string())
         .env("RUNTIME", "none")

@@ -41,7 +41,7 @@ pub(super) const VALIDATORS: [u64; 4] = [1, 2, 3, 5];
 const REGISTRY: &str = "http://127.0.0.1:9090";
 const GATEWAY: &str = "http://127.0.0.1:8545";
 /// A restore first watches an archive for a minute if that does not state its block interval.
-const SHELL_TIMEOUT: Duration = Duration::from_secs(180);
+const SHELL_TIMEOUT: Duration = Duration::from_mins(3);
 
 /// 6eadb4c reported the length of its own encoding as a block's `size`. Since c010081 it is that of Ethereum's, which ends in two
 /// empty lists instead of one.
@@ -385,19 +385,6 @@ async fn a_backup_of_70c86ae8_restores() -> anyhow::Result<()> {
     restores_and_continues("70c86ae8", "backups", None).await
 }
 
-#[tokio::test]
-async fn a_backup_of_release_d929e6dd_restores_with_a_hint_about_the_settings_it_lacks()
--> anyhow::Result<()> {
-    isolated("d929e6dd", async |home| {
-        let up = "axolotl up --detach --home new --from-snapshot backups/axolotl-* --password-file backup.pass --accept-data-loss";
-        home.shell(&format!("{up} 2>up.log; grep 'axolotl up --spares' up.log")).await?;
-        let gateway = JsonRpcClient::new(GATEWAY, CALL)?;
-        home.check_answers(&gateway).await?;
-        load::transact(&gateway, 2, START).await.map(drop)
-    })
-    .await
-}
-
 /// That release saved no settings, so the operator must name them.
 #[tokio::test]
 async fn a_backup_of_release_d929e6dd_is_restored_only_once_the_operator_passes_a_config_file()
@@ -408,7 +395,9 @@ async fn a_backup_of_release_d929e6dd_is_restored_only_once_the_operator_passes_
         ensure!(format!("{refusal:#}").contains("--config /dev/null"), "{refusal:#}");
         home.shell(&format!("{restore} --config /dev/null")).await?;
         check_validators(home, [1, 2, 3, 4]).await?;
-        load::transact(&JsonRpcClient::new(GATEWAY, CALL)?, 2, START).await.map(drop)
+        let gateway = JsonRpcClient::new(GATEWAY, CALL)?;
+        home.check_answers(&gateway).await?;
+        load::transact(&gateway, 2, START).await.map(drop)
     })
     .await
 }
@@ -481,13 +470,7 @@ async fn the_chain_of_c010081_changes_its_gas_limit() -> anyhow::Result<()> {
         let gateway = home.start().await?;
         check_validators(home, VALIDATORS).await?;
         run(Command::new(binaries::axolotl()?)
-            .args([
-                "registry",
-                "params",
-                "set",
-                "gas-limit=30000000",
-                "--data-dir",
-            ])
+            .args(["params", "set", "gas-limit=30000000", "--data-dir"])
             .arg(home.path().join("registry")))
         .await?;
         load::transact(&gateway, 2, START).await?;
@@ -517,7 +500,7 @@ async fn the_chain_of_d929e6dd_replays_and_switches_to_a_fixed_fee() -> anyhow::
             quantity(&history["baseFeePerGas"][1]).context("no fee")
         };
         ensure!(fee_after_a_full_block().await? > 1_000_000_000);
-        home.shell("axolotl registry params set max-base-fee-multiple=1 --data-dir registry")
+        home.shell("axolotl params set max-base-fee-multiple=1 --data-dir registry")
             .await?;
         home.stop().await?;
         home.start().await?;

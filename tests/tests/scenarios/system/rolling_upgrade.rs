@@ -9,14 +9,20 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_common::registry_api::{
-    AcceptedChangeResponse, StatusResponse, UpgradePhase, UpgradeStatus,
+use axolotl_common::{
+    NodeId,
+    registry_api::{AcceptedChangeResponse, StatusResponse, UpgradePhase, UpgradeStatus},
 };
-use axolotl_tests::{Cluster, Load, binaries, checks, hangs::mute, monitoring::Monitoring, wait};
+use axolotl_registry::store::{self, Store};
+use axolotl_registry_core::stored::StoreWrite;
+use axolotl_tests::{
+    Cluster, Hands, Load, binaries, checks, cluster::START, hangs::mute, monitoring::Monitoring,
+    processes, wait,
+};
 use serde_json::json;
 
 /// Timeout of one upgrade of four nodes, or of its way back.
-const OVER: Duration = Duration::from_secs(180);
+const OVER: Duration = Duration::from_mins(3);
 
 /// Makes a program of the cluster's own that does nothing but this.
 fn script(cluster: &Cluster, name: &str, lines: &str) -> anyhow::Result<PathBuf> {
@@ -113,4 +119,36 @@ async fn a_rolling_upgrade_reaches_every_node_or_is_rolled_back_when_the_first_n
     cluster.stop().await?;
     checks::never_signed_twice(cluster.home())?;
     cluster.finish().await
+}
+
+/// Gives a node the stored record that release 0.6 would have left. The registry must be stopped.
+fn record_as_0_6(cluster: &Cluster, node: &NodeId) -> anyhow::Result<()> {
+    let mut store = Store::open(&store::directory(&cluster.registry_data()))?;
+    let mut record = store.load()?.nodes.remove(node).context("no record")?;
+    record.supported_versions.newest_params_version = 4;
+
+    store.write(&StoreWrite::Nodes(vec![record]))?;
+    Ok(store.sync()?)
+}
+
+/// A running node does not register again, so the new registry knows its release only from the store.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_validator_of_0_6_raises_an_alert_until_it_is_upgraded() -> anyhow::Result<()> {
+    let mut hands = Hands::start(4).await?;
+    let pid = hands.cluster.pid("node4")?;
+    hands.cluster.kill_registry().await?;
+    record_as_0_6(&hands.cluster, &NodeId::numbered(4))?;
+    hands.cluster.restart_registry().await?;
+
+    hands.cluster.wait_healthy(4, START).await?;
+    let monitoring = Monitoring::of_registry(&hands.cluster.registry_url(), 4).await?;
+    monitoring.fired(&["AxolotlReleaseTooOld"]).await?;
+
+    processes::kill(pid).await?;
+    hands.run("node4")?;
+    hands.cluster.wait_healthy(4, START).await?;
+    monitoring
+        .fired_and_resolved(&["AxolotlReleaseTooOld"])
+        .await?;
+    hands.cluster.finish().await
 }

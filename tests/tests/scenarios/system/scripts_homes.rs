@@ -6,7 +6,6 @@ use std::{fs, io::Write, os::unix::fs::symlink, path::PathBuf, process::Stdio, t
 use anyhow::{Context, ensure};
 use axolotl_test_host::tmpfs::Tmpfs;
 use axolotl_tests::{Cluster, Options, binaries, checks, cluster::START, ports, processes, wait};
-use rustix::fs::{FlockOperation, flock};
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::{Child, Command},
@@ -329,7 +328,7 @@ async fn scripts_of_one_home_run_one_at_a_time() -> anyhow::Result<()> {
     );
     // A start that has to wait says for whom it does.
     let lock = fs::File::create(chain.home.join("home.lock"))?;
-    flock(&lock, FlockOperation::NonBlockingLockExclusive)?;
+    lock.try_lock()?;
     (&lock).write_all(b"stop, process 4711\n")?;
     let mut waiting = chain.command(&[], START_SCRIPT, &other)?;
     let mut waiting = waiting
@@ -467,7 +466,7 @@ async fn wiping_a_chain_removes_no_data_that_a_process_still_uses_and_no_unrelat
     // A process that holds a lock, and is no program of ours.
     chain.stop(&slash, &[]).await?.must_succeed()?;
     let lock = fs::File::open(chain.node_data().join("lock"))?;
-    flock(&lock, FlockOperation::NonBlockingLockExclusive)?;
+    lock.try_lock()?;
     let me = std::process::id().to_string();
     let data = chain.node_data().display().to_string();
     for done in [

@@ -232,7 +232,7 @@ async fn the_traffic_of_a_cluster_holds_none_of_its_secrets() -> anyhow::Result<
 
 /// What runs on machine 9. `registry.example` is a name that its certificate has.
 const REGISTRY: &str = "TLS_PORT=9443 REGISTRY_HOSTS=registry.example RUNTIME=none GENESIS_NODES=1 MIN_NODES=1 \
-axolotl-registry serve";
+axolotl registry serve";
 /// What runs on machines 1 and 3.
 const NODE: &str = "scp 10.0.0.9:registry-data/join_token .
 NODE_ID=node$K BIND_ADDR=0.0.0.0 ADVERTISE_ADDR=10.0.0.$K REGISTRY_URL=https://10.0.0.9:9443 \
@@ -269,10 +269,10 @@ async fn over_tls_nothing_between_machines_can_be_read() -> anyhow::Result<()> {
 
     let capture = machines.capture()?;
     machines.start(9, REGISTRY)?;
-    let is_up = "test -s registry-data/join_token && axolotl-registry health";
+    let is_up = "test -s registry-data/join_token && axolotl registry health";
     machines.until(9, is_up, START).await?;
     machines.start(1, NODE)?;
-    let approve = "axolotl-registry nodes approve node1";
+    let approve = "axolotl nodes approve node1 --no-wait";
     machines.until(9, approve, START).await?;
     machines.start(3, &format!("export ROLE=observer\n{NODE}"))?;
     machines.start(2, GATEWAY)?;

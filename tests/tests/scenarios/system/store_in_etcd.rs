@@ -19,14 +19,23 @@ fn store_at(url: &str) -> Variables {
     vec![("STORE_URL".to_owned(), url.to_owned())]
 }
 
-/// Runs `axolotl registry …` with the cluster's variables and further ones. Returns its output, or fails with its errors.
+/// Runs `axolotl registry …` as [`axolotl`] does.
 pub(super) async fn registry(
     cluster: &Cluster,
     words: &str,
     more: &Variables,
 ) -> anyhow::Result<String> {
+    axolotl(cluster, &format!("registry {words}"), more).await
+}
+
+/// Runs a command with the cluster's variables and further ones. Returns its output, or fails with its errors.
+pub(super) async fn axolotl(
+    cluster: &Cluster,
+    words: &str,
+    more: &Variables,
+) -> anyhow::Result<String> {
     let mut command = Command::new(binaries::axolotl()?);
-    command.arg("registry").args(words.split(' ')).env_clear();
+    command.args(words.split(' ')).env_clear();
     command.current_dir(cluster.home());
     command.envs(cluster.registry_env()).envs(more.clone());
     let output = command.kill_on_drop(true).output();
@@ -56,7 +65,12 @@ pub(super) async fn refused(
 async fn heals(cluster: &mut Cluster) -> anyhow::Result<()> {
     let before = cluster.wait_healthy(4, START).await?.epoch;
     let label = cluster.validators().await?.remove(0);
-    registry(cluster, &format!("nodes drain {label}"), &Vec::new()).await?;
+    axolotl(
+        cluster,
+        &format!("nodes drain {label} --no-wait"),
+        &Vec::new(),
+    )
+    .await?;
     wait::until("a replacement", 2 * START, async || {
         let status: StatusResponse = cluster.get("/status").await?;
         ensure!(

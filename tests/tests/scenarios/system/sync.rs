@@ -27,9 +27,9 @@ use axolotl_tests::{
 use serde_json::{Value, json};
 
 /// Timeout for a long chain to be made.
-const GROW: Duration = Duration::from_secs(1_800);
+const GROW: Duration = Duration::from_mins(30);
 /// Timeout for a node to catch up.
-const CATCH_UP: Duration = Duration::from_secs(120);
+const CATCH_UP: Duration = Duration::from_mins(2);
 /// Blocks per second that a node with an empty disk takes in, at least.
 const BLOCKS_PER_SECOND: f64 = 1_000.0;
 /// Settings of a node that checks its files all the time.

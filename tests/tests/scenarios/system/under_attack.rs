@@ -18,7 +18,7 @@ use axolotl_tests::{
 };
 
 /// Deadline for a hostile transaction to be included or set aside, and for an honest one to be final.
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_mins(1);
 /// Ninety-nine of a hundred honest transfers are final within this.
 const FINAL: Duration = Duration::from_secs(10);
 /// Half of them are final within this during a flood; decision 29 has what was measured.

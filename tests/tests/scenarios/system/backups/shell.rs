@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::{process::Command, time::timeout};
 
 /// Any command must end within this.
-pub(crate) const COMMAND: Duration = Duration::from_secs(180);
+pub(crate) const COMMAND: Duration = Duration::from_mins(3);
 
 /// A directory in which a user types commands, with ports of its own.
 pub(crate) struct Shell(pub(crate) Cluster);

@@ -31,7 +31,12 @@ pub(super) async fn try_chart(cluster: &KubernetesCluster) -> anyhow::Result<()>
         "MEASURED helm install: {VALIDATORS} validators vote after {:.1?}",
         start.elapsed()
     );
-    println!("{}", cluster.operate(&["kubernetes", "check"]).await?);
+    println!(
+        "{}",
+        cluster
+            .operate(&["registry", "kubernetes", "check"])
+            .await?
+    );
     // Only RECOVERY_TRUST=byzantine raises this warning.
     let warnings = cluster.status().await?.warnings;
     ensure!(
@@ -84,7 +89,9 @@ async fn drain_beside_a_reserved_zone(cluster: &KubernetesCluster) -> anyhow::Re
     let before = cluster.validator_pods().await?;
     let other = zones.iter().find(|one| one.zone.as_ref() != Some(zone));
     let drained = other.context("only one zone")?.validators[0].to_string();
-    cluster.operate(&["nodes", "drain", &drained]).await?;
+    cluster
+        .operate(&["nodes", "drain", &drained, "--no-wait"])
+        .await?;
     replaced(cluster, &[drained], AGAIN).await?;
     let mut pods = cluster.validator_pods().await?.into_iter();
     let (_, successor) = pods

@@ -155,7 +155,7 @@ impl Consortium {
 
     /// Changes the gas limit with the approval of three owners, each at its first node.
     pub(super) async fn set_gas_limit(&self, gas: u64) -> anyhow::Result<()> {
-        let propose = format!("registry params set gas-limit={gas} --data-dir registry");
+        let propose = format!("params set gas-limit={gas} --no-wait --data-dir registry");
         self.run(&propose).await?;
         let status: StatusResponse = self.cluster.get("/status").await?;
         let params = status.params.context("no parameters")?;

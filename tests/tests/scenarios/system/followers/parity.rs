@@ -26,7 +26,7 @@ use crate::system::{
 };
 
 /// Timeout for one run of pytest.
-const PYTEST_TIMEOUT: Duration = Duration::from_secs(600);
+const PYTEST_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Starts a chain that makes a block for each transaction at once, and hardly any other. Receipts
 /// then come sooner than a cached nonce expires, and the head seldom moves within a comparison.

@@ -28,7 +28,7 @@ const JOIN: Duration = Duration::from_secs(10);
 /// Storage slots of the chain. Each block writes to one of them, in turn, and its contract logs that.
 const SLOTS: u64 = 2_000;
 /// Timeout for a node to give up a peer that gives no answer.
-const GIVEN_UP: Duration = Duration::from_secs(60);
+const GIVEN_UP: Duration = Duration::from_mins(1);
 /// Short, since tests act while a copy lasts.
 const POLL: Duration = Duration::from_millis(2);
 
@@ -116,7 +116,7 @@ async fn arrives(
 async fn a_node_joins_while_its_peer_checkpoints_and_prunes() -> anyhow::Result<()> {
     let mut cluster = Cluster::prepare(Options::default())?;
     // Blocks are dropped once a minute, in whole segments. Only the long run fills segments of the real size.
-    let segment = rounds(256 << 10, 256 << 20);
+    let segment = rounds(128 << 10, 256 << 20);
     let blocks = rounds(2_000, 220_000);
     let arguments = format!(
         "--blocks {blocks} --accounts 40000 --slots {SLOTS} --transactions 2 --segment-bytes {segment}"

@@ -139,7 +139,7 @@ pub(super) async fn perform(
             Box::pin(maintenance::attempt(site, machine)).await?;
         }
         Action::LoseNodes => {
-            let losses = outages::node_losses(&site.status().await?);
+            let losses = site.status().await?.healing_readiness.loss_forecasts;
             // The last one costs the quorum.
             let from = dice.pick(&[0, losses.len() - 1]);
             outages::lose_nodes(site, &dice.pick(&losses[from..])).await?;

@@ -141,7 +141,7 @@ pub(super) async fn lose_site(site: &mut Site, height: Option<u64>) -> anyhow::R
         "the trail was {audited:?}, and is {kept:?}"
     );
 
-    outages::lose_nodes(site, &outages::node_losses(&after)[0]).await?;
+    outages::lose_nodes(site, &after.healing_readiness.loss_forecasts[0]).await?;
     caught_up(site).await.map(drop)
 }
 

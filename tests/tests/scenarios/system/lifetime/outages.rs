@@ -18,19 +18,6 @@ use super::{
     site::{Site, eventually, validators, warns},
 };
 
-/// Returns the losses of validators that the status speaks of. Earlier releases list none, but imply that one is tolerated.
-pub(super) fn node_losses(status: &StatusResponse) -> Vec<NodeLossForecast> {
-    if !status.healing_readiness.loss_forecasts.is_empty() {
-        return status.healing_readiness.loss_forecasts.clone();
-    }
-    let single = validators(status).into_iter().map(|node| NodeLossForecast {
-        assumed_lost_nodes: vec![node.id.clone()],
-        effect_of_loss: ZoneLossEffect::Replacement,
-        operator_needed_reasons: Vec::new(),
-    });
-    single.collect()
-}
-
 /// Takes validators away; hand-started ones stay down until the caller starts them.
 pub(super) async fn lose_nodes(site: &mut Site, forecast: &NodeLossForecast) -> anyhow::Result<()> {
     let before = site.status().await?;
@@ -124,11 +111,10 @@ async fn verify(
     let promise = format!("the status said: {}", serde_json::to_string(forecast)?);
     site.shell.note(&promise);
     let checked = async {
-        let after = site
-            .until("the failure to show", |status| {
-                have_failed(status, &forecast.assumed_lost_nodes)
-            })
-            .await?;
+        site.until("the failure to show", |status| {
+            have_failed(status, &forecast.assumed_lost_nodes)
+        })
+        .await?;
         if forecast.effect_of_loss == ZoneLossEffect::Stop {
             return verify_halt(site).await;
         }
@@ -137,10 +123,6 @@ async fn verify(
             .operator_needed_reasons
             .iter()
             .any(|why| why.code == "seats_unfilled");
-        // Earlier releases give no reasons.
-        let is_promised = !before.healing_readiness.loss_forecasts.is_empty()
-            || site.deployment.managed
-            || (after.spares.ready_count > 0 && !site.deployment.owners);
         if is_unfilled {
             site.until("healing to be blocked", |status| {
                 !status.healing_readiness.healing_blocked_by.is_empty()
@@ -149,7 +131,7 @@ async fn verify(
             site.shell
                 .refused(&site.check_command(), "healing is blocked")
                 .await?;
-        } else if is_promised && forecast.effect_of_loss == ZoneLossEffect::Replacement {
+        } else if forecast.effect_of_loss == ZoneLossEffect::Replacement {
             site.until("the replacement", |status| {
                 status.nodes.values().filter(|node| node.is_voting).count() == VALIDATORS
             })

@@ -43,7 +43,7 @@ async fn a_standby_registry_replica_takes_backups_and_stopping_a_replica_restart
             "nodes were restarted"
         );
     }
-    outages::lose_nodes(&mut site, &outages::node_losses(&before)[0]).await?;
+    outages::lose_nodes(&mut site, &before.healing_readiness.loss_forecasts[0]).await?;
     if site.deployment.archived {
         archive::caught_up(&site).await?;
     }

@@ -261,11 +261,16 @@ impl Site {
         )
     }
 
-    /// Returns an operator's command, as it is typed on a registry's machine.
+    /// Returns an operator's command, as it is typed on a registry's machine. It returns once the
+    /// registry has decided, so that the test can disturb what follows.
     pub(super) fn command_at(&self, registry: usize, words: &str) -> String {
         let name = &self.units[registry].name;
+        let command = match words.split(' ').next() {
+            Some("nodes" | "params" | "scale" | "upgrade") => format!("{words} --yes --no-wait"),
+            _ => format!("registry {words}"),
+        };
         format!(
-            "env $(<{name}.env) axolotl registry {words} --data-dir {}",
+            "env $(<{name}.env) axolotl {command} --data-dir {}",
             registry_dir(name)
         )
     }

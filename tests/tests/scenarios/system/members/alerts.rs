@@ -236,7 +236,7 @@ async fn a_proposal_that_awaits_the_member_fires_its_alert() -> anyhow::Result<(
     let prometheus = watch(&consortium).await?;
 
     machines
-        .run(REGISTRY, "axolotl registry params set gas-limit=20000000")
+        .run(REGISTRY, "axolotl params set gas-limit=20000000 --no-wait")
         .await?;
     prometheus.expect_only("AxolotlApprovalNeeded").await?;
     consortium

@@ -93,11 +93,7 @@ async fn five_approvals_remove_one_of_seven_owners_while_validators_keep_being_r
 #[tokio::test(flavor = "multi_thread")]
 async fn approvals_survive_a_validator_replacement_only_once_oldest_release_is_raised_to_0_7()
 -> anyhow::Result<()> {
-    let owners = Owners::start(4, json!({ "oldestRelease": "0.6" })).await?;
-    let has_data_format = async |version: u32| {
-        let check = format!("test $(<data/version) = {version}");
-        owners.machines.until(11, &check, TIMEOUT).await
-    };
+    let owners = Owners::start_unraised(4).await?;
     owners
         .machines
         .run(
@@ -106,9 +102,9 @@ async fn approvals_survive_a_validator_replacement_only_once_oldest_release_is_r
         )
         .await?;
 
-    // Until the parameter rises, a swap voids the approvals, and release 0.6 can open the data.
+    // Until the parameter rises, a swap voids the approvals.
     owners
-        .operate("registry params set oldest-release=0.7")
+        .operate("params set oldest-release=0.7 --no-wait")
         .await?;
     let first = owners
         .wait_proposal(|newest| newest.state.is_open())
@@ -126,7 +122,10 @@ async fn approvals_survive_a_validator_replacement_only_once_oldest_release_is_r
             .any(|warning| warning.code == "approve_again"),
         "{warnings:?}"
     );
-    has_data_format(2).await?;
+
+    // Storage does not wait for the parameter.
+    let is_compact = "test $(<data/version) = 3";
+    owners.machines.until(11, is_compact, TIMEOUT).await?;
 
     let review = format!(
         "axolotl owner changes --rpc http://127.0.0.1:8546 | grep -A99 {}",
@@ -140,18 +139,17 @@ async fn approvals_survive_a_validator_replacement_only_once_oldest_release_is_r
     owners
         .wait_proposal(|newest| newest.state == GovernanceProposalState::InForce)
         .await?;
-    has_data_format(3).await?;
 
     for release in ["0.6", "0.7"] {
         let refusal = owners
-            .operate(&format!("registry params set oldest-release={release}"))
+            .operate(&format!("params set oldest-release={release} --no-wait"))
             .await;
         let refusal = format!("{:#}", refusal.err().context("the parameter did not rise")?);
         ensure!(refusal.contains("can only rise"), "{refusal}");
     }
 
     owners
-        .operate("registry params set gas-limit=30000000")
+        .operate("params set gas-limit=30000000 --no-wait")
         .await?;
     let motion = owners
         .wait_proposal(|newest| newest.state.is_open())

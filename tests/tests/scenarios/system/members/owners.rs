@@ -5,7 +5,7 @@ use std::{fs, time::Duration};
 
 use anyhow::{Context, ensure};
 use axolotl_common::registry_api::{GovernanceProposalStatus, StatusResponse};
-use axolotl_tests::{machines::Machines, processes::Signal, wait};
+use axolotl_tests::{machines::Machines, processes::Signal, unraised, wait};
 use serde_json::{Value, json};
 
 use super::consortium::{REGISTRY, TIMEOUT};
@@ -36,6 +36,33 @@ pub(super) fn machines_of(owner: u8) -> [u8; 2] {
 impl Owners {
     /// Founds a chain of up to seven owners. `fields` are added to the template's `axolotl` object.
     pub(super) async fn start(count: u8, fields: Value) -> anyhow::Result<Self> {
+        let this = Self::prepare(count, fields).await?;
+        this.start_chain().await?;
+        Ok(this)
+    }
+
+    /// Founds a chain that has no oldest release.
+    pub(super) async fn start_unraised(count: u8) -> anyhow::Result<Self> {
+        // Development mode needs an oldest release.
+        let this = Self::prepare(count, json!({ "developmentMode": false })).await?;
+
+        let disk_of = |owner| this.machines.home_of(owner).join("data");
+        let validators =
+            Vec::from_iter((1..=count).map(|owner| (format!("node{owner}"), disk_of(owner))));
+        let home = this.machines.home_of(REGISTRY);
+        unraised::found(
+            &home.join("chain.json"),
+            &validators,
+            &home.join("registry-data"),
+        )
+        .await?;
+
+        this.start_chain().await?;
+        Ok(this)
+    }
+
+    /// Creates the machines with their keys, and the template.
+    async fn prepare(count: u8, fields: Value) -> anyhow::Result<Self> {
         let nodes: Vec<u8> = (1..=count).flat_map(machines_of).collect();
         let machines = Machines::connect(&[&nodes[..], &[REGISTRY]].concat()).await?;
         for node in &nodes {
@@ -50,28 +77,25 @@ impl Owners {
         let file = machines.home_of(REGISTRY).join("chain.json");
         let mut template: Value = serde_json::from_slice(&fs::read(&file)?)?;
         template["axolotl"]["timing"] = json!({ "emptyBlockIntervalMs": 1_000 });
-        if fields["oldestRelease"] == "0.6" {
-            let settings = template["axolotl"].as_object_mut();
-            settings.context("no settings")?.remove("developmentMode");
-        }
         for (name, value) in fields.as_object().context("no object")? {
             template["axolotl"][name] = value.clone();
         }
         fs::write(&file, template.to_string())?;
+        Ok(Self { machines, count })
+    }
 
-        let this = Self { machines, count };
-        this.start_registry("GENESIS_TEMPLATE_FILE=chain.json")?;
-        for owner in 1..=count {
-            this.supervise(owner)?;
+    async fn start_chain(&self) -> anyhow::Result<()> {
+        self.start_registry("GENESIS_TEMPLATE_FILE=chain.json")?;
+        for owner in 1..=self.count {
+            self.supervise(owner)?;
         }
-        for node in nodes {
-            this.machines.until(node, ENDORSE, TIMEOUT).await?;
+        for node in (1..=self.count).flat_map(machines_of) {
+            self.machines.until(node, ENDORSE, TIMEOUT).await?;
             if node > SPARE_OFFSET {
-                this.supervise(node)?;
+                self.supervise(node)?;
             }
         }
-        this.wait_whole(1..=this.count).await?;
-        Ok(this)
+        self.wait_whole(1..=self.count).await
     }
 
     pub(super) fn start_registry(&self, settings: &str) -> anyhow::Result<()> {

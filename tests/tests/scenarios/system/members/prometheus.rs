@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::consortium::{OPERATOR, TIMEOUT};
 
 /// The time within which the manual promises an alert.
-const ALERT_TIME: Duration = Duration::from_secs(300);
+const ALERT_TIME: Duration = Duration::from_mins(5);
 const POLL: Duration = Duration::from_secs(2);
 const SHORTER: [(&str, &str); 4] = [
     ("_interval: 10s", "_interval: 2s"),

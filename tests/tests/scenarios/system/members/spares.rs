@@ -28,7 +28,7 @@ async fn wait_full_disk_named(consortium: &Consortium) -> anyhow::Result<()> {
 }
 
 fn is_disk_alerted(status: &StatusResponse) -> bool {
-    let mut conditions = status.health_conditions.iter().flatten();
+    let mut conditions = status.health_conditions.iter();
     conditions.any(|condition| condition.code == "disk_nearly_full")
 }
 

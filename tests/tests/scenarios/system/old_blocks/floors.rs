@@ -53,7 +53,7 @@ async fn all_refused(
 async fn check_fails(cluster: &Cluster) -> anyhow::Result<()> {
     wait::until("the check to fail", START, async || {
         let status: StatusResponse = cluster.get("/status").await?;
-        let mut conditions = status.health_conditions.iter().flatten();
+        let mut conditions = status.health_conditions.iter();
         let fails = conditions.any(|condition| {
             condition.code == "history_missing" && condition.fails(StatusCheckStrictness::Check)
         });

@@ -124,7 +124,7 @@ impl Site {
         &self,
         level: StatusCheckStrictness,
     ) -> anyhow::Result<Vec<HealthCondition>> {
-        let conditions = self.status().await?.health_conditions.into_iter().flatten();
+        let conditions = self.status().await?.health_conditions.into_iter();
         Ok(conditions
             .filter(|condition| condition.fails(level))
             .collect())

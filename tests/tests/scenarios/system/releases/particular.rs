@@ -54,7 +54,7 @@ async fn carry(home: &Released, owners: &[u8]) -> anyhow::Result<Hash> {
 
 /// Changes the gas limit, which must take a motion.
 async fn carry_a_motion(home: &Released) -> anyhow::Result<()> {
-    home.shell("axolotl registry params set gas-limit=19000000 --config registry.env")
+    home.shell("axolotl params set gas-limit=19000000 --no-wait --data-dir registry")
         .await?;
     carry(home, &[2, 3, 4]).await?;
 

@@ -59,7 +59,7 @@ async fn boot_old_validator(home: &Released, directory: &str, port: u16) -> anyh
 
 async fn await_report_of_former_validator() -> anyhow::Result<()> {
     wait::until("the former validator in the status", START, async || {
-        let conditions = status().await?.health_conditions.unwrap_or_default();
+        let conditions = status().await?.health_conditions;
         let is_reported = conditions
             .iter()
             .any(|one| one.code == "former_validator_back");

@@ -107,7 +107,7 @@ impl Site {
         }
         for number in 1..=nodes.len() {
             // Through a standby.
-            let approve = format!("cd axolotl && axolotl registry nodes approve node{number}");
+            let approve = format!("cd axolotl && axolotl nodes approve node{number} --no-wait");
             self.machines.until(3, &approve, HEALED).await?;
         }
         let healthy = format!(

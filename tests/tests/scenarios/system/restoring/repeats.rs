@@ -193,10 +193,8 @@ async fn archived_heights_with_no_epoch_number_left_for_a_restart_are_flagged_an
     let backup = backup["path"].as_str().context("no path")?;
     lose_site(&shell).await?;
 
-    // Two restores of 0.6 end at this epoch too.
-    let restart = format!(
-        "up --detach --from-snapshot {backup} --password-file pass --epoch 1024 --accept-data-loss"
-    );
+    // Archives that release 0.6 restored twice are at this epoch too.
+    let restart = format!("restore {backup} --password-file pass --epoch 1024 {CONSENTS}");
     shell
         .run(&format!(
             "BACKUP_PASSWORD_FILE=pass {TO_DIRECTORY} {restart}"

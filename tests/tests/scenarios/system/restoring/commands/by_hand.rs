@@ -144,6 +144,11 @@ pub(super) async fn create(world: &mut World) -> anyhow::Result<()> {
         owner_flags += &format!(" --owner org{owner},{owner_key},{node_key}");
     }
     past::write_template(world, &owner_flags).await?;
+    if world.deployment.raises_oldest_release {
+        let machines = world.site.machines.iter();
+        let labels = Vec::from_iter(machines.map(|machine| machine.label.clone()));
+        past::found_unraised(world, &labels).await?;
+    }
 
     start_all(world, FAST_BACKFILL).await?;
     if world.deployment.launcher != Launcher::Owners {

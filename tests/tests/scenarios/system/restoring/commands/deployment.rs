@@ -28,7 +28,7 @@ pub(super) struct Deployment {
     pub(super) launcher: Launcher,
     pub(super) validators: usize,
     pub(super) origin: Origin,
-    /// Whether the chain was founded for release 0.6.
+    /// Whether the chain is founded without an oldest release, which its past then raises.
     pub(super) raises_oldest_release: bool,
     /// Whether the owners have replaced the founder's registry.
     pub(super) has_appointed_registry: bool,

@@ -1,6 +1,6 @@
 //! Steps on a chain of `axolotl up`.
 
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use anyhow::{Context, ensure};
 use axolotl_common::registry_api::{NodeStatus, RuntimeInfo};
@@ -13,8 +13,8 @@ use axolotl_tests::{
 };
 
 use super::{
-    deployment::NODE_SETTINGS, old_machines, oracle, past, request::Request, restores, steps,
-    storage, world::World,
+    deployment::NODE_SETTINGS, machine, old_machines, oracle, past, request::Request, restores,
+    steps, storage, world::World,
 };
 
 /// The name of the follower's job and data directory.
@@ -28,6 +28,11 @@ pub(super) async fn create(world: &mut World, dice: &mut Dice) -> anyhow::Result
     }
 
     past::write_template(world, "").await?;
+    if deployment.raises_oldest_release {
+        let labels = create_founder_disks(world).await?;
+        past::found_unraised(world, &labels).await?;
+    }
+
     let line = format!(
         "{} {} {NODE_SETTINGS} up --detach --silent --genesis {} --nodes {}",
         world.deployment.backup_variables(),
@@ -50,6 +55,20 @@ pub(super) async fn create(world: &mut World, dice: &mut Dice) -> anyhow::Result
     restores::run_to_end(world, &Request::plain(Some(state.clone())), dice).await?;
     world.site.last_restore = None;
     world.site.host.remove(&state)
+}
+
+/// Creates the keys of the first validators where the registry will start them. Returns the labels.
+async fn create_founder_disks(world: &World) -> anyhow::Result<Vec<String>> {
+    let host = &world.site.host;
+    let labels =
+        Vec::from_iter((1..=world.deployment.validators).map(|number| format!("node{number}")));
+    for label in &labels {
+        fs::create_dir_all(host.path(&format!("chain/nodes/{label}")))?;
+        let disk = machine::disk_of(label);
+        host.require(&format!("keys init --node-id {label} --data-dir {disk}"))
+            .await?;
+    }
+    Ok(labels)
 }
 
 /// Starts whatever does not run. That may fail, as after damage.

@@ -30,7 +30,7 @@ const MOVE_TIME: Duration = Duration::from_secs(2);
 /// About as long as a backfill at full rate takes, with the start of its sources.
 const BACKFILL_TIME: Duration = Duration::from_secs(12);
 /// Time for the archiver to bring back a few hundred blocks at full rate.
-const REPAIR_TIMEOUT: Duration = Duration::from_secs(60);
+const REPAIR_TIMEOUT: Duration = Duration::from_mins(1);
 /// The conditions of a registry whose store may not be that of the chain.
 const STORE_IN_DOUBT: [&str; 5] = [
     "take_over_needed",
@@ -300,7 +300,7 @@ async fn check_registry(world: &mut World) {
         let Ok(status) = world.site.host.shell.status().await else {
             return Ok(());
         };
-        let mut conditions = status.health_conditions.iter().flatten();
+        let mut conditions = status.health_conditions.iter();
         let admits_doubt = conditions.any(|one| STORE_IN_DOUBT.contains(&one.code.as_str()));
         if admits_doubt {
             return Ok(());

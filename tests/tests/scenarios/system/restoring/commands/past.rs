@@ -11,7 +11,7 @@ use axolotl_common::registry_api::{NodeSelfStatus, NodeStatus};
 use axolotl_tests::{
     Dice,
     cluster::{CALL, START},
-    files, load, wait,
+    files, load, unraised, wait,
 };
 use serde_json::{Value, json};
 
@@ -36,13 +36,28 @@ pub(super) async fn write_template(world: &World, owner_flags: &str) -> anyhow::
     files::remove_osaka(&mut template);
     files::set_origin(&mut template, world.deployment.origin.height().0);
     if world.deployment.raises_oldest_release {
-        template["axolotl"]["oldestRelease"] = json!("0.6");
-        // Release 0.6 does not know this mark.
+        // Development mode needs an oldest release.
         template["axolotl"]["developmentMode"] = json!(false);
     }
 
-    host.note("remove osakaTime from it, and give it the deployment's origin and oldest release");
+    host.note("remove osakaTime from it, and give it the deployment's origin");
     Ok(fs::write(host.path(TEMPLATE), template.to_string())?)
+}
+
+/// Creates the registry's store for the template's chain, but without an oldest release. The disks
+/// of these validators must have their keys.
+pub(super) async fn found_unraised(world: &World, labels: &[String]) -> anyhow::Result<()> {
+    let host = &world.site.host;
+    let with_disk = |label: &String| (label.clone(), host.path(&machine::disk_of(label)));
+    let validators = Vec::from_iter(labels.iter().map(with_disk));
+
+    host.note("make a genesis without oldestRelease from it, and have the registry adopt that");
+    unraised::found(
+        &host.path(TEMPLATE),
+        &validators,
+        &host.path("chain/registry"),
+    )
+    .await
 }
 
 /// Makes blocks until the first states expire, replaces every validator, changes parameters, and
