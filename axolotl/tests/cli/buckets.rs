@@ -22,7 +22,10 @@ async fn config_check_refuses_credentials_that_the_archiver_cannot_use() {
         );
         home.succeed(check).await;
         for (text, cause) in [
-            ("[profile backup]\nsso_session = work", "an SSO profile"),
+            (
+                "[profile backup]\nsso_session = work",
+                "Save only the lines AWS_ACCESS_KEY_ID=",
+            ),
             (
                 "[default]\naws_access_key_id=id\naws_secret_access_key=secret",
                 "no profile \"backup\"",
