@@ -29,7 +29,7 @@ use std::{
 use alloy_primitives::B256;
 use axolotl_common::Origin;
 use axolotl_ledger::{StateDiff, StateError, Tx, state::TrieBranch};
-use redb::{Database, ReadableDatabase, Value};
+use redb::{Database, ReadableDatabase, ReadableTable, Value};
 
 use self::levels::{LevelEntryBatch, LevelWriter};
 pub use super::checked_file::{DamagedFileBlock, FoundDamage};
