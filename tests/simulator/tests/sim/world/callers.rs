@@ -46,6 +46,14 @@ fn with_stranger(mut peers: Vec<PublicKey>) -> Vec<PublicKey> {
 /// Simulated nodes have no txpool, so the registry must never keep a departing node for its pool.
 const ALL_POOLS_COPIED: Epoch = Epoch(MAX_HEIGHT);
 
+/// Simulated nodes keep no old state, so the registry must never keep a departing node for its state.
+fn only_state_at(head: Height) -> StateHistoryReport {
+    StateHistoryReport {
+        oldest_readable_state_height: head,
+        ..StateHistoryReport::default()
+    }
+}
+
 impl World {
     pub(super) fn hears(&self, slot: usize, node: usize) -> bool {
         self.nodes[node].running.is_some() && !self.net.unheard.contains(&(slot, node))
@@ -245,6 +253,7 @@ impl World {
                 .as_ref()
                 .and_then(|running| Some((now - running.decided?) / 1_000)),
             height: self.nodes[node].disk.chain.height(),
+            state_history: only_state_at(self.nodes[node].disk.chain.height()),
             head_certificate: self.nodes[node]
                 .disk
                 .chain
@@ -386,7 +395,7 @@ impl World {
             tls_expires_unix_s: None,
             pending_governance_proposal: None,
             txpools_copied_up_to_epoch: ALL_POOLS_COPIED,
-            state_history: StateHistoryReport::default(),
+            state_history: only_state_at(height.unwrap_or_default()),
             is_data_directory_lost: false,
             is_archive_node: false,
             params: None,
