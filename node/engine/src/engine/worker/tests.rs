@@ -1,5 +1,3 @@
-use std::assert_matches;
-
 use axolotl_chain::StorageOptions;
 use axolotl_common::{
     Epoch, FinalityProof, KeyPair, Member, NodeId, Signature, VolumeId, VoteKind,
@@ -212,13 +210,13 @@ fn a_commit_at_a_height_that_sync_has_stored_succeeds_only_for_the_same_block() 
         "two blocks at one height"
     );
     let heads = std::iter::from_fn(|| world.answers.try_recv().ok());
-    assert_matches!(
+    assert!(matches!(
         heads.last(),
         Some(WorkerOutput::HeadChanged {
             is_decided_by_votes: false,
             ..
         })
-    );
+    ));
 }
 
 #[test]
@@ -268,13 +266,13 @@ fn a_block_an_hour_ahead_of_the_clock_is_accepted_only_with_a_quorum() {
         .worker
         .check((Height(1), Round(0)), hash, &bytes, &unlimited);
     assert!(checked.is_ok());
-    assert_matches!(
+    assert!(matches!(
         world.answers.try_recv(),
         Ok(WorkerOutput::Checked {
             verdict: ExecutionVerdict::Valid,
             ..
         })
-    );
+    ));
     // Decided blocks are final despite their future timestamps, and the next block builds on them.
     assert_eq!(world.apply(&blocks).ok(), Some(Height(4)));
     assert!(world.build(Height(5)).is_ok());
@@ -313,7 +311,7 @@ fn if_the_head_is_dated_in_the_future_the_next_block_may_repeat_but_not_exceed_i
         let hash = block.finality_proof.block().unwrap();
         assert!(world.check(Height(2), hash, &block.encoded_block).is_ok());
         let answer = world.answers.try_recv();
-        assert_matches!(answer, Ok(WorkerOutput::Checked { verdict, .. }) if verdict == expected);
+        assert!(matches!(answer, Ok(WorkerOutput::Checked { verdict, .. }) if verdict == expected));
     }
 }
 
@@ -325,13 +323,13 @@ fn a_block_an_hour_behind_the_clock_is_valid() {
         let (height, hash) = (block.height(), block.finality_proof.block().unwrap());
         let checked = world.check(height, hash, &block.encoded_block);
         assert!(checked.is_ok());
-        assert_matches!(
+        assert!(matches!(
             world.answers.try_recv(),
             Ok(WorkerOutput::Checked {
                 verdict: ExecutionVerdict::Valid,
                 ..
             })
-        );
+        ));
         assert_eq!(world.apply(std::slice::from_ref(block)).ok(), Some(height));
         while world.answers.try_recv().is_ok() {}
     }
