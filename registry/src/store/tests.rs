@@ -5,7 +5,7 @@ mod system;
 mod transfers;
 
 use axolotl_common::{
-    ChainId, ChainRef, Epoch, EpochRecord, Hash, KeyPair, ParamsChange, SignedRecord,
+    ChainId, ChainRef, Epoch, EpochRecord, Hash, KeyPair, ParamsChange,
     membership::RecordKind,
     recovery::{RegistryStart, StartId},
 };
