@@ -326,7 +326,7 @@ fn check(args: &FileArgs) -> anyhow::Result<()> {
             let warnings = findings.iter().map(ToString::to_string).collect();
             print_check_result(
                 &template.provisional_spec,
-                &template.new_chain_params,
+                &template.provisional_spec.initial_params,
                 true,
                 warnings,
                 args,
