@@ -134,7 +134,7 @@ class Modules(unittest.TestCase):
     """With pipelining, a module's first command is Python. Without it, that command finds the user's home."""
 
     def test_by_default_a_module_is_piped_into_the_python_of_the_system(self):
-        self.assertIn("/bin/sh -c '/usr/bin/python3 ", Operator().run("site.yml", UP_TO_A_MODULE))
+        self.assertRegex(Operator().run("site.yml", UP_TO_A_MODULE), " /bin/sh -c /usr/bin/python3$")
 
     def test_the_operator_chooses_the_interpreter(self):
         for operator in [

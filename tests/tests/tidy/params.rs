@@ -7,7 +7,7 @@ use crate::{
 };
 
 /// The modules that may read the initial parameters. Any other needs the values in force.
-const READERS_OF_INITIAL_PARAMS: [&str; 17] = [
+const READERS_OF_INITIAL_PARAMS: [&str; 16] = [
     // They read, check or describe a genesis.
     "common/src/genesis",
     "common/src/params/check",

@@ -12,7 +12,7 @@ use axolotl_tests::{
 use super::{
     offline_keys::{axolotl, new_key, wait_validators},
     receipt_proofs::prove,
-    store_in_etcd::{axolotl, refused, registry},
+    store_in_etcd::{self, refused, registry},
 };
 
 const APPOINT: &str = "store appoint --authority-key new.key --appointment new.json";
@@ -82,7 +82,7 @@ impl Site {
 
     async fn change_node(&self, verb: &str, label: &str) -> anyhow::Result<String> {
         let words = format!("nodes {verb} {label} --yes --no-wait");
-        axolotl(&self.first, &words, &Vec::new()).await
+        store_in_etcd::axolotl(&self.first, &words, &Vec::new()).await
     }
 
     /// Copies files to the second replica's home.

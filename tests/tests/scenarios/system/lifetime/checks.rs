@@ -151,11 +151,9 @@ pub(super) async fn finish(mut site: Site) -> anyhow::Result<()> {
             eventually("the first blocks", async || history.check(&node).await).await?;
         }
     }
-    if !site.shell.lacks("verify").await? {
-        let axolotl = async |line: &str| site.shell.run(&format!("{REMOTE} {line}")).await;
-        for hash in site.client.samples() {
-            prove(&status, hash, "", &axolotl).await?;
-        }
+    let axolotl = async |line: &str| site.shell.run(&format!("{REMOTE} {line}")).await;
+    for hash in site.client.samples() {
+        prove(&status, hash, "", &axolotl).await?;
     }
     if site.deployment.archived {
         archive::verify(&site).await?;

@@ -70,9 +70,6 @@ fn seats_on(site: &Site, status: &StatusResponse, machine: usize) -> usize {
 
 /// Reboots a machine under maintenance. If the layout does not allow that, the command must refuse.
 pub(super) async fn attempt(site: &mut Site, machine: usize) -> anyhow::Result<()> {
-    if site.shell.lacks("maintenance").await? {
-        return Ok(());
-    }
     let status = site.status().await?;
     let (mut inside, outside): (Vec<_>, Vec<_>) = status
         .nodes

@@ -43,17 +43,6 @@ impl Shell {
         self.directory.path()
     }
 
-    /// Whether the program is another release, and lacks a command.
-    pub(super) async fn lacks(&self, command: &str) -> anyhow::Result<bool> {
-        let help = format!("axolotl help {command}");
-        Ok(binaries::other().is_some() && !self.poll(&help).await?.status.success())
-    }
-
-    /// As [`Self::lacks`], for a flag of a command.
-    pub(super) async fn lacks_flag(&self, command: &str, flag: &str) -> anyhow::Result<bool> {
-        self.lacks(&format!("{command} | grep -e {flag}")).await
-    }
-
     pub(super) fn note(&self, text: &str) {
         println!("# {:.0?}: {text}", self.started.elapsed());
     }

@@ -59,13 +59,8 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) async fn start(mut deployment: Deployment) -> anyhow::Result<Self> {
+    pub(super) async fn start(deployment: Deployment) -> anyhow::Result<Self> {
         let shell = Shell::new()?;
-        deployment.archived &= !shell.lacks("restore").await?;
-        if shell.lacks_flag("genesis import", "--keep-heights").await? {
-            deployment.origin = 0;
-        }
-        deployment.slow_backfill &= !shell.lacks_flag("node", "--backfill-rate").await?;
         shell.note(&format!("{deployment:?}"));
         let alerts = watch::Sender::new(BTreeSet::new());
         let open = alerts.clone();
