@@ -1,6 +1,6 @@
 use axolotl_common::{
     Height, NodeId,
-    registry_api::{ChainHalt, Role, StatusCheckStrictness},
+    registry_api::{ChainHalt, MaintenancePhase, MaintenanceStatus, Role, StatusCheckStrictness},
 };
 use serde_json::json;
 
@@ -61,6 +61,24 @@ fn a_halt_with_healthy_validators_is_reported_as_a_halt_and_not_as_a_lost_quorum
         advice: None,
     }));
     assert_eq!(failed(&status, StatusCheckStrictness::Strict), ["halted"]);
+}
+
+#[test]
+fn an_expired_maintenance_fails_the_plain_check_under_one_code() {
+    let zone: axolotl_common::Zone = "eu-1".parse().unwrap();
+    let mut status = status();
+    status.warnings = vec![(&OperatorWarning::MaintenanceExpired { zone: zone.clone() }).into()];
+    status.zone_maintenance = Some(MaintenanceStatus {
+        zone,
+        phase: MaintenancePhase::Expired,
+        expires_at: String::new(),
+        nodes_allowed_down: Vec::new(),
+        waiting_reason: None,
+    });
+    assert_eq!(
+        failed(&status, StatusCheckStrictness::Check),
+        ["maintenance_expired"]
+    );
 }
 
 #[test]
