@@ -33,8 +33,26 @@ pub fn duration(text: &str) -> Result<Duration, &'static str> {
         return Err("a comma in a time is ambiguous; write 1.5s or 1500ms");
     }
 
-    let span = SpanParser::new().parse_span(text.to_ascii_lowercase());
-    span.ok().as_ref().and_then(length_of).ok_or(EXPECTED)
+    sum_of_terms(&text.to_ascii_lowercase()).ok_or(EXPECTED)
+}
+
+/// Adds up terms such as `1.5d`. Stored settings have fractions of days, and units in any order,
+/// both of which jiff refuses in a whole span.
+fn sum_of_terms(mut text: &str) -> Option<Duration> {
+    let length = |span: String| length_of(&SpanParser::new().parse_span(span).ok()?);
+    let mut nanos = 0_u64;
+    loop {
+        let (count, rest) = text.split_at(text.find(char::is_alphabetic)?);
+        text = rest.trim_start_matches(char::is_alphabetic);
+        let unit = rest.strip_suffix(text)?;
+
+        let billionths = length(format!("{}s", count.trim()))?.as_nanos();
+        let term = billionths * length(format!("1{unit}"))?.as_nanos() / 1_000_000_000;
+        nanos = nanos.checked_add(term.try_into().ok()?)?;
+        if text.is_empty() {
+            return Some(Duration::from_nanos(nanos));
+        }
+    }
 }
 
 /// Returns the length of a span that starts at no particular date, or `None` if it is negative.
@@ -123,6 +141,8 @@ mod tests {
             ("30 min", 1_800_000),
             ("1.5h", 5_400_000),
             ("36h", 129_600_000),
+            ("1.5d", 129_600_000),
+            ("30m 1h", 5_400_000),
             ("1day 2h", 93_600_000),
             ("7days", 604_800_000),
             ("2weeks", 1_209_600_000),
