@@ -50,6 +50,7 @@ x-follower-settings: &follower-settings
   TLS_KEY_FILE:
   TRUSTED_BLOCK:
   WAIT_FOR_FINALITY:
+  WITHOUT:
 
 x-required-settings: &required-settings
   FOLLOW: ${FOLLOW:?set it to the JSON-RPC URLs of the upstreams}

@@ -45,6 +45,7 @@ x-node-settings: &node-settings
   STATE_HISTORY:
   SYNC:
   TRUSTED_BLOCK:
+  WITHOUT:
 
 x-gateway-settings: &gateway-settings
   CA_FILE:
@@ -71,6 +72,7 @@ x-gateway-settings: &gateway-settings
   TLS_CERT_FILE:
   TLS_KEY_FILE:
   WAIT_FOR_FINALITY:
+  WITHOUT:
 
 x-registry-settings: &registry-settings
   ADMIN_TOKEN_FILE:

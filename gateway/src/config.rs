@@ -214,6 +214,9 @@ pub struct GatewayArgs {
     #[arg(long = "ca", env = "CA_FILE", value_name = "FILE", add = InputFileMark::Reloaded, add = SecurityMark)]
     #[arg(id = "ca")]
     pub ca_bundle_file: Option<PathBuf>,
+    /// The protections that the operator does without.
+    #[command(flatten)]
+    pub without: axolotl_settings::without::Without,
     /// Log format: `text` or `json`.
     #[arg(long, env = "LOG_FORMAT", default_value = "text", value_name = "FORM")]
     pub log_format: LogFormat,

@@ -225,6 +225,9 @@ pub struct NodeArgs {
     disk_full_exit_code: NonZeroU8,
     #[command(flatten)]
     traces: traces::TraceArgs,
+    /// The protections that the operator does without.
+    #[command(flatten)]
+    pub without: axolotl_settings::without::Without,
     /// Log format: `text` or `json`.
     #[arg(long, env = "LOG_FORMAT", default_value = "text")]
     log_format: LogFormat,

@@ -20,8 +20,8 @@ use axolotl_client::{
     table::{self, Cell, plain},
 };
 use axolotl_common::registry_api::{
-    NodeResourceUsage, NodeState, NodeStatus, Notice, Role, SpareStatus, StatusCheckStrictness,
-    StatusResponse,
+    HealthCondition, NodeResourceUsage, NodeState, NodeStatus, Notice, Role, SpareStatus,
+    StatusCheckStrictness, StatusResponse,
 };
 use axolotl_registry_core::features::health::conditions::{self, ChainFault, QuorumMargin};
 use axolotl_settings::SettingSources;
@@ -128,7 +128,7 @@ pub async fn run(args: StatusArgs, sources: &SettingSources) -> anyhow::Result<E
         if let Some(fields) = document.as_object_mut() {
             fields.insert("gateway".to_owned(), serde_json::to_value(&gateway)?);
             if args.should_fail_if_unhealthy {
-                fields.insert("failed_checks".to_owned(), serde_json::to_value(&faults)?);
+                fields.insert("failed_checks".to_owned(), failed_checks_json(&faults));
             }
         }
         output::print_json(&document)?;
@@ -149,10 +149,22 @@ pub async fn run(args: StatusArgs, sources: &SettingSources) -> anyhow::Result<E
     Ok(conclude(&faults))
 }
 
+/// Returns the `failed_checks` of `--json`.
+fn failed_checks_json(faults: &[HealthCondition]) -> serde_json::Value {
+    let entry = |fault: &HealthCondition| {
+        let mut entry = serde_json::json!(fault.notice());
+        if fault.awaits_choice {
+            entry["awaits_choice"] = true.into();
+        }
+        entry
+    };
+    faults.iter().map(entry).collect()
+}
+
 /// Prints why the check has failed, if it has, and returns the exit code.
-fn conclude(faults: &[Notice]) -> ExitCode {
+fn conclude(faults: &[HealthCondition]) -> ExitCode {
     for fault in faults {
-        output::note(&format!("check failed: {fault}"));
+        output::note(&format!("check failed: {}", fault.notice()));
     }
     if faults.is_empty() {
         ExitCode::SUCCESS
@@ -957,7 +969,7 @@ node10  -      -       -          -      -        -             -       -       
             );
             assert_eq!(
                 readiness::faults(&status, None, StatusCheckStrictness::Strict),
-                status.warnings
+                [conditions::raise(status.warnings[0].clone())]
             );
         }
     }

@@ -17,6 +17,7 @@
 //! | [`plan`] | what each role of a chain gets |
 //! | [`saved`] | what a backup keeps of the settings |
 //! | [`service`], [`faults`] | validation, for a start and for `config check` |
+//! | [`without`] | the protections that an operator does without |
 //! | [`file_modes`] | secret files that other users can read or write |
 //! | [`finding`] | settings that are unknown or cannot take effect |
 
@@ -34,6 +35,7 @@ pub mod saved;
 pub mod service;
 pub mod sources;
 pub mod value;
+pub mod without;
 
 pub use self::{
     catalogue::{Role, SettingsCatalogue},

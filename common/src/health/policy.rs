@@ -19,6 +19,8 @@ pub struct AlertPolicy {
     pub alert_delay_s: u64,
     /// The least strict mode of `axolotl status --check` that the condition fails.
     pub fails_status_check_from: Option<StatusCheckStrictness>,
+    /// Whether the condition only awaits a choice of the operator.
+    pub awaits_choice: bool,
     /// The name of the Prometheus alert, which is also the title of its section in the runbooks.
     pub prometheus_alert_name: Option<&'static str>,
 }
@@ -29,6 +31,7 @@ impl AlertPolicy {
         severity: Severity::Info,
         alert_delay_s: DEFAULT_DELAY_S,
         fails_status_check_from: None,
+        awaits_choice: false,
         prometheus_alert_name: None,
     };
 
@@ -76,6 +79,16 @@ impl AlertPolicy {
         }
     }
 
+    /// Marks a condition that only awaits a choice of the operator. It still fails its check, but
+    /// automation that waits for the check goes on, because waiting cannot end the condition.
+    #[must_use]
+    pub const fn awaiting_choice(self) -> Self {
+        Self {
+            awaits_choice: true,
+            ..self
+        }
+    }
+
     /// Declares this policy for the code of `sample`.
     pub fn declare(self, sample: &impl CodedNotice) -> HealthConditionDeclaration {
         HealthConditionDeclaration {
@@ -94,6 +107,7 @@ impl AlertPolicy {
             severity: self.severity,
             alert_delay_s: self.alert_delay_s,
             fails_status_check_from: self.fails_status_check_from,
+            awaits_choice: self.awaits_choice,
             prometheus_alert: self.prometheus_alert_name.map(str::to_owned),
         }
     }

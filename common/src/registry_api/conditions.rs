@@ -70,6 +70,10 @@ pub struct HealthCondition {
     /// The least strict check that fails because of the condition. Absent if no check fails.
     #[serde(rename = "fails", default, skip_serializing_if = "Option::is_none")]
     pub fails_status_check_from: Option<StatusCheckStrictness>,
+    /// Whether the condition only awaits a choice of the operator, such as an entry of `WITHOUT`.
+    /// It fails its check, but is no reason to hold up an upgrade, a reboot or a restore.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_choice: bool,
     /// Name of the condition's Prometheus alert, and of its section in docs/runbooks.md.
     #[serde(rename = "alert", default, skip_serializing_if = "Option::is_none")]
     pub prometheus_alert: Option<String>,

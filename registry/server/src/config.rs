@@ -259,6 +259,9 @@ pub struct ServeArgs {
     /// Traces that the registry sends.
     #[command(flatten)]
     pub traces: TraceArgs,
+    /// The protections that the operator does without.
+    #[command(flatten)]
+    pub without: axolotl_settings::without::Without,
     /// Log format: text or json.
     #[arg(long, env = "LOG_FORMAT", default_value = "text")]
     pub log_format: LogFormat,

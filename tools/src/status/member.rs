@@ -7,7 +7,7 @@ use axolotl_common::registry_api::HealthCondition;
 use axolotl_settings::SettingSources;
 use serde_json::json;
 
-use super::{StatusArgs, conclude};
+use super::{StatusArgs, conclude, failed_checks_json};
 use crate::{
     locate::LocatedChain,
     status::member_survey::{self, MemberSurvey, OwnEndpoints},
@@ -75,13 +75,13 @@ fn show(survey: &MemberSurvey, args: &StatusArgs) -> anyhow::Result<ExitCode> {
         args.strictness()
             .is_some_and(|strictness| condition.fails(strictness))
     };
-    let faults = Vec::from_iter(conditions.iter().filter(fails).map(HealthCondition::notice));
+    let faults = Vec::from_iter(conditions.iter().filter(fails).cloned());
 
     if args.output.json {
         let mut document = json!(survey);
         document["conditions"] = json!(conditions);
         if args.should_fail_if_unhealthy {
-            document["failed_checks"] = json!(faults);
+            document["failed_checks"] = failed_checks_json(&faults);
         }
         output::print_json(&document)?;
     } else {

@@ -4,7 +4,7 @@ use axolotl_client::output::Colour;
 use axolotl_common::{
     NodeId, Zone,
     health::node::NodeFault,
-    registry_api::{Notice, StatusCheckStrictness, StatusResponse, ZoneLossEffect},
+    registry_api::{HealthCondition, StatusCheckStrictness, StatusResponse, ZoneLossEffect},
 };
 use axolotl_registry_core::features::health::conditions::{self, ChainFault, raise};
 
@@ -15,7 +15,7 @@ pub(super) fn faults(
     status: &StatusResponse,
     gateway: Option<&GatewayStatus>,
     check: StatusCheckStrictness,
-) -> Vec<Notice> {
+) -> Vec<HealthCondition> {
     let mut raised = status.health_conditions.clone();
 
     if let Some(gateway) = gateway {
@@ -40,11 +40,8 @@ pub(super) fn faults(
         raised.extend(of_old_history);
     }
 
+    raised.retain(|condition| condition.fails(check));
     raised
-        .into_iter()
-        .filter(|condition| condition.fails(check))
-        .map(|condition| condition.notice())
-        .collect()
 }
 
 /// Returns what blocks healing, and what the loss of validators and of each zone would cause.

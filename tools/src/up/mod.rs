@@ -108,6 +108,9 @@ pub struct UpArgs {
     #[arg(long = "timeout", default_value = "60s", value_parser = axolotl_client::options::parse_duration, value_name = "TIME")]
     #[arg(id = "timeout")]
     startup_timeout: Duration,
+    /// The protections that the operator does without.
+    #[command(flatten)]
+    pub without: axolotl_settings::without::Without,
     #[command(flatten)]
     liveness: LivenessArgs,
     #[command(flatten)]
