@@ -93,7 +93,7 @@ pub struct RegistrySetup {
     pub join_token_file: PathBuf,
     /// The token that operators must present.
     pub admin_token: TokenFile,
-    /// The token that readers must present. If `None`, anybody may read.
+    /// The token that readers present, unless its file could not be created.
     pub read_token: Option<TokenFile>,
 }
 
@@ -256,7 +256,7 @@ impl Registry {
         &self.0.unlocked.admin_token
     }
 
-    /// Returns the token that readers must show, if there is one.
+    /// Returns the token that readers present.
     pub fn read_token(&self) -> Option<&TokenFile> {
         self.0.unlocked.read_token.as_ref()
     }

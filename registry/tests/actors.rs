@@ -176,6 +176,7 @@ async fn control_socket_calls_log_the_unix_user_even_via_a_standby_replica_but_a
         metrics: ReplicaMetrics::default(),
         admin_token: tokens.clone(),
         read_token: None,
+        anonymous_readers: None,
         replica_secret: axolotl_registry::replica::secret(registry.token_key()),
     });
     let routes = control_socket_router(&tokens, routes);

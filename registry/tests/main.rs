@@ -17,6 +17,7 @@ mod membership;
 mod monitoring;
 mod openapi;
 mod page;
+mod private;
 mod process;
 mod process_runtime;
 mod recovery;

@@ -94,6 +94,8 @@ pub struct Machines {
     /// Long cables.
     cables: Vec<Child>,
     engines: Vec<Child>,
+    /// Whether commands run with `WITHOUT=tokens`.
+    is_public: bool,
     finished: bool,
 }
 
@@ -115,6 +117,7 @@ impl Machines {
             running: BTreeMap::new(),
             cables: Vec::new(),
             engines: Vec::new(),
+            is_public: false,
             finished: false,
         };
         let tools = machines.home.path().join("tools");
@@ -138,6 +141,13 @@ impl Machines {
             machines.plug(*number).await?;
         }
         Ok(machines)
+    }
+
+    /// Declares the chain public on every machine, so that a real chain needs no tokens.
+    #[must_use]
+    pub fn public(mut self) -> Self {
+        self.is_public = true;
+        self
     }
 
     fn lan(&self) -> String {
@@ -317,6 +327,7 @@ iptables -w -A OUTPUT -d 10.0.0.{other} -j DROP"
             .env("HOME", self.home_of(number))
             .env("MACHINES", self.home.path())
             .env("K", number.to_string())
+            .envs(self.is_public.then_some(("WITHOUT", "tokens")))
             .current_dir(self.home_of(number))
             .stdin(Stdio::null())
             .process_group(0)

@@ -317,6 +317,15 @@ impl GenesisTemplate {
         axolotl
             .entry("minTermBlocks")
             .or_insert(DEFAULT_MIN_TERM_BLOCKS.into());
+
+        // A majority quorum rules the owners' model out. Such a template must stay valid, because
+        // the registry of a running chain reads it at each start.
+        let has_majority_quorum = axolotl.get("quorum") == Some(&"majority".into());
+        if !self.validator_keys().is_empty() && !has_majority_quorum {
+            axolotl
+                .entry("faultModel")
+                .or_insert(json!(crate::FaultModel::FOR_OWNERS));
+        }
         axolotl
     }
 
@@ -331,6 +340,14 @@ impl GenesisTemplate {
             .get(super::FEE_MULTIPLE_FIELD)
             .is_some_and(|multiple| multiple == 1);
         has_fixed_fee && chain.axolotl().max_base_fee_multiple.is_none()
+    }
+
+    /// Returns whether a chain that is formed from this template is a development chain.
+    pub fn is_development(&self) -> bool {
+        let is_marked = self.axolotl_fields.get(DEVELOPMENT_MODE_FIELD) == Some(&true.into());
+        let config = self.ethereum_fields.get("config");
+        let chain_id = config.and_then(|config| config["chainId"].as_u64());
+        super::is_development_chain(chain_id, is_marked)
     }
 
     /// Returns whether the template has `developmentMode`, but the chain is no development chain.
@@ -646,6 +663,7 @@ mod tests {
             let own = json!({ "config": chain_config(chain_id), "alloc": {}, "axolotl": axolotl });
             let chain = form(&template(&own).unwrap()).unwrap();
             assert_eq!(chain.is_development(), expected, "{chain_id} {axolotl}");
+            assert_eq!(template(&own).unwrap().is_development(), expected);
         }
     }
 

@@ -7,7 +7,7 @@ mod runtimes;
 use std::{net::SocketAddr, os::unix::fs::DirBuilderExt, path::Path, sync::Arc};
 
 use anyhow::{Context, bail};
-use axolotl_common::PublicKey;
+use axolotl_common::{PublicKey, genesis::GenesisDocument};
 use axolotl_registry::{
     authority::load_or_make_key,
     duties::BackgroundTaskSetup,
@@ -64,9 +64,15 @@ impl App {
         Box::pin(Self::open(config, store, tokens))
     }
 
-    async fn open(config: Config, mut store: Store, tokens: AccessTokens) -> anyhow::Result<Self> {
+    async fn open(
+        mut config: Config,
+        mut store: Store,
+        tokens: AccessTokens,
+    ) -> anyhow::Result<Self> {
         let store_id = store.store_id()?;
         let chain = store.genesis()?.map(|genesis| genesis.read()).transpose()?;
+
+        let stored_chain_is_development = chain.as_ref().map(GenesisDocument::is_development);
 
         let PreparedGenesis {
             template,
@@ -82,8 +88,16 @@ impl App {
             bail!("{}", GenesisConfig::OWNERS_NEED_NO_RUNTIME);
         }
 
+        if let Some(readers) = &config.anonymous_readers {
+            readers.learn_chain(
+                stored_chain_is_development.unwrap_or_else(|| template.is_development()),
+            );
+        }
+
         let authority = authority_key(&config, store.authority()?)?;
         let derived = authority.derive().await?;
+        let tokens = tokens.or_default_read_token(&config, &derived.token_key);
+        runtimes::share_read_token(&mut config);
 
         // Ignore an outdated appointment file. A replica that missed a key rotation, and was then
         // given the new key, still has the appointment of the old key.
@@ -181,6 +195,7 @@ impl App {
             runtime,
             config.gateway_address.clone(),
             config.own_hosts.clone(),
+            config.anonymous_readers.clone(),
             config.backups.clone(),
         );
         tasks.spawn(api.publish_live());

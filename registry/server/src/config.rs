@@ -18,6 +18,7 @@ use axolotl_registry::{
 };
 use axolotl_registry_core::{ClusterRules, Timings, types::platform::Platform};
 use axolotl_service::{
+    audience::Audience,
     password,
     rpc_access::TokenFormat,
     telemetry::{LogFormat, parse_filter},
@@ -28,6 +29,7 @@ use axolotl_settings::{
     node_env,
     path::is_pipe,
     plan, value,
+    without::Waiver,
 };
 use axolotl_userfile::time::format_duration;
 use clap::{ArgAction, Args};
@@ -184,7 +186,7 @@ pub struct ServeArgs {
     #[arg(long, env = "ADMIN_TOKEN_FILE", add = InputFileMark::OrCreated, add = SecurityMark, add = NonEmptyMark)]
     pub admin_token_file: Option<PathBuf>,
     /// File with the token required to read /status, /events, /metrics and similar endpoints; created if missing. If
-    /// unset, no token is required. Reloaded without a restart.
+    /// unset, only other machines need a token on a real chain: `read_token` in DATA_DIR. Reloaded without a restart.
     #[arg(long, env = "READ_TOKEN_FILE", add = InputFileMark::OrCreated, add = SecurityMark, add = NonEmptyMark)]
     pub read_token_file: Option<PathBuf>,
     /// File with the authority key [default: <DATA_DIR>/authority_key]; created on first start.
@@ -394,8 +396,10 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// File of the admin token.
     pub admin_token_file: PathBuf,
-    /// File of the token that readers must show, if they must show one.
+    /// File of the token that all readers must show, if one is set.
     pub read_token_file: Option<PathBuf>,
+    /// Who may read without a credential, if anybody.
+    pub anonymous_readers: Option<Audience>,
     /// File of the authority key.
     pub authority_key_file: PathBuf,
     /// File with the password of the authority key, if it has one.
@@ -524,6 +528,7 @@ impl ServeArgs {
                 }
             },
             survivor_fault_model: self.survivor_fault_model,
+            trusts_operator: self.without.has(Waiver::ByzantineModel),
             platform: match self.runtime {
                 RuntimeKind::Process => Platform::Processes,
                 RuntimeKind::Docker => Platform::Docker,
@@ -572,6 +577,9 @@ impl Service for ServeArgs {
     ) -> Option<Config> {
         self.check_combinations(faults);
         self.check_secrets(faults);
+
+        let audience = Audience::new(self.without.has(Waiver::Tokens), sources.is_in_compose);
+        let anonymous_readers = self.read_token_file.is_none().then_some(audience);
 
         let listen = SocketAddr::new(self.bind_addr, self.http_api_port);
         let tls = self.tls.address();
@@ -640,6 +648,7 @@ impl Service for ServeArgs {
             is_node_env_variable_ignored: node_env::parse(&self.node_env.join(",")).is_none(),
             admin_token_file: or_in_data_dir(self.admin_token_file.as_deref(), "admin_token"),
             read_token_file: self.read_token_file.as_deref().map(absolute),
+            anonymous_readers,
             authority_key_file: or_in_data_dir(self.authority_key_file.as_deref(), "authority_key"),
             authority_key_password_file: self.authority_key_password_file.as_deref().map(absolute),
             authority_signing_command: self.authority_signing.command(),

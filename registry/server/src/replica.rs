@@ -176,13 +176,17 @@ impl Replica {
             access_tokens_digest: hex::encode(&tokens_digest.finalize()[..8]),
         };
 
+        let derived_keys = authority.derive().await?;
+        let access_tokens = AccessTokens::follow(admin_token, read_token)
+            .or_default_read_token(&config, &derived_keys.token_key);
+
         Ok(Self {
             etcd: Etcd::new(&settings.etcd)?,
             witness_file: witness,
             announcement,
             authority_public_key: authority.public(),
-            derived_keys: authority.derive().await?,
-            access_tokens: AccessTokens::follow(admin_token, read_token),
+            derived_keys,
+            access_tokens,
             leadership: watch::Sender::new(Leadership::Vacant),
             chain_halt: watch::Sender::default(),
             metrics: ReplicaMetrics::default(),

@@ -116,8 +116,8 @@ pub enum RequestFault {
     AdminToken,
     /// The call reads, and the read token is missing or wrong.
     #[error(
-        "this call needs `Authorization: Bearer <read token>`: the token is in the registry's READ_TOKEN_FILE; the admin token \
-         also works"
+        "this call needs `Authorization: Bearer <read token>`: the token is in the registry's READ_TOKEN_FILE, by default \
+         `read_token` in its DATA_DIR; the admin token also works. WITHOUT=tokens makes a chain public"
     )]
     ReadToken,
     /// The admin token is limited to other routes.

@@ -53,8 +53,9 @@ pub use router::{control_socket_router, document, router};
 use std::{sync::Arc, time::Duration};
 
 use axolotl_common::registry_api::AcceptedChangeResponse;
-use axolotl_service::http_server::{
-    ConnectionLimits, ConnectionTable, HttpServer, share_of_open_files,
+use axolotl_service::{
+    audience::Audience,
+    http_server::{ConnectionLimits, ConnectionTable, HttpServer, share_of_open_files},
 };
 use axum::{Json, http::StatusCode};
 use futures::future::BoxFuture;
@@ -120,6 +121,8 @@ pub struct ApiState {
     pub(crate) gateway: GatewayAddress,
     /// Names at which browsers may open the registry.
     pub(crate) own_hosts: OwnHosts,
+    /// Who may read without a credential, if anybody.
+    anonymous_readers: Option<Audience>,
     backups: Arc<BackupHandlerState>,
     history_relay: Arc<history::HistoryRelay>,
 }
@@ -131,6 +134,7 @@ impl ApiState {
         runtime: Arc<dyn Runtime>,
         gateway: GatewayAddress,
         hosts: OwnHosts,
+        anonymous_readers: Option<Audience>,
         backups: BackupConfig,
     ) -> Self {
         Self {
@@ -141,6 +145,7 @@ impl ApiState {
             runtime,
             gateway,
             own_hosts: hosts,
+            anonymous_readers,
             backups: Arc::new(BackupHandlerState::new(backups)),
             history_relay: Arc::default(),
         }

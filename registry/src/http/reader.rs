@@ -1,12 +1,13 @@
 //! Access control for requests that only read.
 //!
-//! By default, anybody who reaches the port may read. With `READ_TOKEN_FILE`, a reader must present
-//! that token or an admin token; registered nodes sign their requests instead. Probes and the
-//! OpenAPI document stay open.
+//! A reader presents the read token or an admin token; registered nodes sign their requests instead.
+//! Without `READ_TOKEN_FILE`, the registry's [`Audience`] needs none of these. Probes and the OpenAPI
+//! document stay open.
 
 use std::sync::{Arc, OnceLock};
 
 use axolotl_common::{PublicKey, signed_request::HEADER_KEY};
+use axolotl_service::audience::Audience;
 use axum::{extract::FromRequestParts, http::request::Parts};
 
 use super::{
@@ -35,6 +36,11 @@ impl ReaderKeySlot {
     }
 }
 
+/// Returns whether a caller may read without a credential.
+pub(super) fn is_anonymous_reader(readers: Option<&Audience>, parts: &Parts) -> bool {
+    readers.is_some_and(|readers| readers.check(&parts.extensions, &parts.headers).is_ok())
+}
+
 /// Checks that a caller may read.
 ///
 /// # Errors
@@ -43,10 +49,12 @@ pub(super) fn authorise_read(parts: &Parts, api: &ApiState) -> Result<(), ApiErr
     let registry = &api.registry;
     let headers = &parts.headers;
 
-    let passes_read_token_check = registry
+    let has_read_token = registry
         .read_token()
-        .is_none_or(|token| token.accepts_request(headers));
-    if passes_read_token_check || socket_peer(&parts.extensions).is_some() {
+        .is_some_and(|token| token.accepts_request(headers));
+    let needs_no_token = socket_peer(&parts.extensions).is_some()
+        || is_anonymous_reader(api.anonymous_readers.as_ref(), parts);
+    if has_read_token || needs_no_token {
         return Ok(());
     }
 

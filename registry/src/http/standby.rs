@@ -4,12 +4,14 @@
 //! Forwarding adds no authority: the active replica checks signatures and tokens as if it had been
 //! called directly. The exception is a caller on the standby's control socket, who could read the
 //! standby's key files anyway. For that caller, the standby adds the admin token and vouches that
-//! the request came through the socket.
+//! the request came through the socket. Likewise it adds the read token for a reader that needs none
+//! here, because the active replica takes every forwarded request for another machine's.
 
 use std::time::Duration;
 
 use axolotl_common::registry_api::{ChainHalt, MAX_ANSWER_BYTES, MAX_HISTORY_ANSWER_BYTES};
 use axolotl_service::{
+    audience::Audience,
     bearer::BearerToken,
     http_client::{is_loopback, root_cause},
     http_server::{BodyBudget, Connection},
@@ -32,6 +34,7 @@ use super::{
     call::{OnControlSocket, read_body},
     error::{ApiError, RequestFault},
     probes,
+    reader::is_anonymous_reader,
 };
 use crate::replica::{Leadership, metrics::ReplicaMetrics};
 
@@ -68,8 +71,10 @@ pub struct StandbyForwarder {
     pub metrics: ReplicaMetrics,
     /// The admin token, which is accepted for the metrics in place of the read token.
     pub admin_token: TokenFile,
-    /// The token that readers of the metrics must present, if one is configured.
+    /// The token that readers of the metrics present.
     pub read_token: Option<TokenFile>,
+    /// Who may read without a credential, if anybody.
+    pub anonymous_readers: Option<Audience>,
     /// See [`crate::replica::replica_secret`].
     pub replica_secret: BearerToken,
 }
@@ -109,11 +114,13 @@ async fn readyz(State(forwarder): State<StandbyForwarder>) -> Result<&'static st
 
 async fn metrics(
     State(forwarder): State<StandbyForwarder>,
-    headers: HeaderMap,
+    request: Request,
 ) -> Result<impl IntoResponse, ApiError> {
+    let (parts, _) = request.into_parts();
     let read_token = forwarder.read_token.as_ref();
-    let may_read = read_token.is_none_or(|token| token.accepts_request(&headers))
-        || forwarder.admin_token.accepts_request(&headers);
+    let may_read = read_token.is_some_and(|token| token.accepts_request(&parts.headers))
+        || forwarder.admin_token.accepts_request(&parts.headers)
+        || is_anonymous_reader(forwarder.anonymous_readers.as_ref(), &parts);
     if !may_read {
         return Err(RequestFault::ReadToken.into());
     }
@@ -158,6 +165,10 @@ async fn forward(
     target.set_path(parts.uri.path());
     target.set_query(parts.uri.query());
 
+    let reads_anonymously = parts.method == Method::GET
+        && !parts.headers.contains_key(header::AUTHORIZATION)
+        && is_anonymous_reader(forwarder.anonymous_readers.as_ref(), &parts);
+
     let mut headers = without_hop_by_hop(parts.headers);
     headers.insert(FORWARDED, HeaderValue::from_static("1"));
     headers.remove(SOCKET_UID);
@@ -166,10 +177,17 @@ async fn forward(
         headers.append(FORWARDED_FOR, client);
     }
 
-    // Send the replicas' secret only over TLS or loopback. With the secret, an eavesdropper could
+    // Send secrets only over TLS or loopback. With the replicas' secret, an eavesdropper could
     // request a backup of the authority key.
+    let is_confidential = url.scheme() == "https" || is_loopback(url.as_str());
+    if reads_anonymously
+        && is_confidential
+        && let Some(token) = forwarder.read_token.as_ref().and_then(TokenFile::outgoing)
+    {
+        headers.insert(header::AUTHORIZATION, token.header());
+    }
     if let Some(caller) = parts.extensions.get::<OnControlSocket>()
-        && (url.scheme() == "https" || is_loopback(url.as_str()))
+        && is_confidential
     {
         headers.insert(ON_SOCKET, forwarder.replica_secret.header());
         headers.extend(

@@ -2,11 +2,19 @@
 
 use std::sync::Arc;
 
-use axolotl_registry::authority::{SecretError, read_or_make_bearer_token};
+use axolotl_common::tokens::TokenDerivationKey;
+use axolotl_registry::{
+    authority::{SecretError, read_or_make_bearer_token, write_if_absent},
+    replica,
+};
 use axolotl_service::rpc_access::{TokenFile, TokenFormat};
+use sha2::{Digest, Sha256};
 use tokio::task::JoinSet;
 
 use crate::config::Config;
+
+/// The read token in the data directory, which serves unless `READ_TOKEN_FILE` is set.
+pub(super) const DEFAULT_READ_TOKEN_FILE: &str = "read_token";
 
 /// Tokens that are reloaded from their files until the last clone is dropped.
 #[derive(Clone)]
@@ -35,5 +43,34 @@ impl AccessTokens {
             .as_deref()
             .map(|file| read_or_make_bearer_token(file, TokenFormat::Plain));
         Ok(Self::follow(admin, read.transpose()?))
+    }
+
+    /// Adds `<DATA_DIR>/read_token`, unless `READ_TOKEN_FILE` names another file.
+    ///
+    /// A new file's secret is derived from the authority key, so that all replicas and a restored
+    /// registry accept the copies that gateways hold.
+    pub(crate) fn or_default_read_token(self, config: &Config, key: &TokenDerivationKey) -> Self {
+        if self.read.is_some() {
+            return self;
+        }
+
+        let file = config.data_dir.join(DEFAULT_READ_TOKEN_FILE);
+        let created = if file.exists() {
+            Ok(())
+        } else {
+            let secret = Sha256::new()
+                .chain_update("axolotl read token")
+                .chain_update(replica::secret(key).reveal());
+            write_if_absent(&file, 0o400, hex::encode(secret.finalize()).as_bytes())
+        };
+
+        // A full disk must not keep the registry from healing the chain.
+        match created.and_then(|()| read_or_make_bearer_token(&file, TokenFormat::Plain)) {
+            Ok(read) => Self::follow(self.admin, Some(read)),
+            Err(error) => {
+                tracing::warn!(%error, "no read token until the next start; other machines need the admin token");
+                self
+            }
+        }
     }
 }

@@ -1,10 +1,15 @@
 //! Builds the node runtime that the settings select.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
 
 use axolotl_common::tokens::TokenDerivationKey;
 use axolotl_registry::{
-    runtime::{NoRuntime, ProcessLimits, ProcessOptions, ProcessRuntime, Runtime, RuntimeChange},
+    runtime::{
+        NoRuntime, NodeFile, ProcessLimits, ProcessOptions, ProcessRuntime, Runtime, RuntimeChange,
+    },
     service::Registry,
 };
 use axolotl_registry_docker::{DockerOptions, DockerRuntime, MultiEngineDockerRuntime};
@@ -12,6 +17,7 @@ use axolotl_registry_kubernetes::{KubernetesOptions, KubernetesRuntime};
 
 use tokio::{sync::mpsc, task::JoinSet};
 
+use super::access_tokens::DEFAULT_READ_TOKEN_FILE;
 use crate::{
     cluster_backup::AuthorityIdentityFiles,
     cluster_duties,
@@ -83,6 +89,37 @@ pub(super) async fn make(
         }
     };
     Ok(runtime)
+}
+
+/// Gives the default read token to the nodes that the registry starts, if they have none and other
+/// machines can reach them. One token then serves Prometheus at the registry and at its targets.
+pub(super) fn share_read_token(config: &mut Config) {
+    const SETTING: &str = "READ_TOKEN_FILE";
+
+    let own_address = config.listen_address.ip();
+    let nodes_address = match config.runtime {
+        RuntimeKind::Process if !own_address.is_unspecified() => own_address,
+        RuntimeKind::Docker if !config.docker.engines.is_empty() => Ipv4Addr::UNSPECIFIED.into(),
+        _ => return,
+    };
+    let readers = config.anonymous_readers.as_ref();
+    let needs_token = readers.is_some_and(|readers| readers.may_exclude_callers_of(nodes_address));
+
+    let settings = &mut config.node_settings;
+    let has_token = settings.environment.iter().any(|(name, _)| name == SETTING)
+        || settings
+            .files
+            .iter()
+            .any(|file| file.environment_variable_name == SETTING);
+
+    let file = config.data_dir.join(DEFAULT_READ_TOKEN_FILE);
+    if needs_token && !has_token && file.is_file() {
+        settings.files.push(NodeFile {
+            environment_variable_name: SETTING.to_owned(),
+            source_path: file,
+            is_hot_reloaded: false,
+        });
+    }
 }
 
 fn process_options(
@@ -169,4 +206,42 @@ fn options_per_engine(config: &Config, options: &DockerOptions) -> Vec<DockerOpt
             ..options.clone()
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use axolotl_settings::Service;
+
+    use super::*;
+    use crate::config::ServeArgs;
+
+    #[test]
+    fn only_nodes_of_a_real_chain_that_other_machines_reach_get_the_default_read_token() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join(DEFAULT_READ_TOKEN_FILE), "").unwrap();
+
+        for (address, is_development, expected) in [
+            ("10.0.0.5", false, 1),
+            ("10.0.0.5", true, 0),
+            ("127.0.0.1", false, 0),
+            ("0.0.0.0", false, 0),
+        ] {
+            let data_dir = directory.path().to_str().unwrap();
+            let flags = ["--bind-addr", address, "--data-dir", data_dir];
+            let mut config = ServeArgs::from_flags(&flags).unwrap();
+            config.runtime = RuntimeKind::Process;
+            config
+                .anonymous_readers
+                .as_ref()
+                .unwrap()
+                .learn_chain(is_development);
+
+            share_read_token(&mut config);
+            assert_eq!(
+                config.node_settings.files.len(),
+                expected,
+                "{address} {is_development}"
+            );
+        }
+    }
 }

@@ -63,6 +63,10 @@ async fn refresh(replica: &Replica, http: &reqwest::Client) -> anyhow::Result<()
     replica.check_store(&store)?;
     let data_dir = &replica.config.data_dir;
 
+    if let (Some(readers), Some(genesis)) = (&replica.config.anonymous_readers, store.genesis()?) {
+        readers.learn_chain(genesis.read()?.is_development());
+    }
+
     if let Some(id) = store.join_token()? {
         let key = replica.derived_keys.token_key.clone();
         let token = key.with_imported(store.imported_join_token()?).token(id);

@@ -65,6 +65,7 @@ pub(super) async fn run(
         metrics: replica.metrics.clone(),
         admin_token: replica.access_tokens.admin.clone(),
         read_token: replica.access_tokens.read.clone(),
+        anonymous_readers: replica.config.anonymous_readers.clone(),
         replica_secret: secret(&replica.derived_keys.token_key),
     });
 

@@ -88,7 +88,7 @@ pub(super) fn at(page: &str, step: &Step) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_documented_setup_of_four_machines_without_a_registry_works() -> anyhow::Result<()> {
-    let mut machines = Machines::connect(&[1, 2, 3, 4, 5]).await?;
+    let mut machines = Machines::connect(&[1, 2, 3, 4, 5]).await?.public();
     for step in section(OWN, "Without a registry")? {
         let mark = step.mark.as_deref().unwrap_or_default();
         if mark == "machine 1 with password" {
@@ -211,7 +211,7 @@ async fn the_documented_setup_of_four_machines_with_a_registry_for_discovery_wor
 #[tokio::test(flavor = "multi_thread")]
 async fn the_documented_setup_of_four_machines_with_a_registry_and_custom_accounts_works()
 -> anyhow::Result<()> {
-    let mut machines = Machines::connect(&[1, 2, 3, 4, 5, 6, 8, 9]).await?;
+    let mut machines = Machines::connect(&[1, 2, 3, 4, 5, 6, 8, 9]).await?.public();
     let mut registry = String::new();
     for step in &section(OWN, "With a registry, and accounts of your own")? {
         match step.mark.as_deref().unwrap_or_default() {

@@ -64,7 +64,9 @@ impl Owners {
     /// Creates the machines with their keys, and the template.
     async fn prepare(count: u8, fields: Value) -> anyhow::Result<Self> {
         let nodes: Vec<u8> = (1..=count).flat_map(machines_of).collect();
-        let machines = Machines::connect(&[&nodes[..], &[REGISTRY]].concat()).await?;
+        let machines = Machines::connect(&[&nodes[..], &[REGISTRY]].concat())
+            .await?
+            .public();
         for node in &nodes {
             machines.run(*node, FOUND_NODE).await?;
         }
@@ -72,7 +74,7 @@ impl Owners {
             machines.run(owner, INTRODUCE).await?;
         }
 
-        let found = "axolotl genesis template --chain-id 4242 --dev --out chain.json $(printf -- '--owner %s ' org*.txt)";
+        let found = "axolotl genesis template --chain-id 4242 --dev --fault-model crash --out chain.json $(printf -- '--owner %s ' org*.txt)";
         machines.run(REGISTRY, found).await?;
         let file = machines.home_of(REGISTRY).join("chain.json");
         let mut template: Value = serde_json::from_slice(&fs::read(&file)?)?;
