@@ -221,6 +221,14 @@ impl LocalChain {
         }
     }
 
+    /// Returns the services that run as processes outside of containers.
+    pub(crate) fn service_processes(&self) -> &[ChainProcess] {
+        match &self.deployment {
+            LocalChainDeployment::Processes { members, .. } => members,
+            LocalChainDeployment::Docker(_) => &[],
+        }
+    }
+
     /// Returns whether any part of the chain is running.
     pub(crate) fn is_running(&self) -> bool {
         match &self.deployment {

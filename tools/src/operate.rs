@@ -3,6 +3,7 @@
 
 pub mod maintenance;
 pub mod nodes;
+mod open_site;
 pub mod params;
 pub(crate) mod proposals;
 pub mod recover;

@@ -14,7 +14,7 @@ use axolotl_settings::SettingSources;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{ChainOperation, ChangeProgress, VerbArgs, ViewArgs, post_command};
+use super::{ChainOperation, ChangeProgress, VerbArgs, ViewArgs, open_site, post_command};
 use crate::locate::LocatedChain;
 
 /// Arguments of `axolotl upgrade`.
@@ -71,8 +71,8 @@ fn show(status: &StatusResponse, is_json: bool) -> anyhow::Result<String> {
 /// Starts, shows or changes an upgrade.
 ///
 /// # Errors
-/// When a node is too old for a rolling upgrade, the registry refuses, or the upgrade is rolled
-/// back, halts or does not end in time.
+/// When a node is too old for a rolling upgrade, the site is open, the registry refuses, or the
+/// upgrade is rolled back, halts or does not end in time.
 pub async fn run(args: UpgradeArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let (flags, path, goal) = match args.command.unwrap_or(UpgradeCommand::Start(args.start)) {
         UpgradeCommand::Start(args) => return start(&args, sources).await,
@@ -96,6 +96,7 @@ async fn start(args: &StartArgs, sources: &SettingSources) -> anyhow::Result<Exi
     let operation = ChainOperation::new(&args.operation_options, sources)?;
     let status = operation.registry.status().await?;
     ensure_no_old_nodes(&status)?;
+    open_site::ensure_chosen(&status, &operation.chain, sources).await?;
 
     let mut release = args
         .binary_path_or_image
