@@ -177,6 +177,7 @@ fn check(scope: &ScopeArgs, settings: &ProcessSettings) -> anyhow::Result<()> {
         mut faults,
         mut warnings,
         exposed_secret_files: exposed_files,
+        missing_choices,
     } = match scope.role {
         Some(role) => {
             let mut validation = (settings.validate_role)(role, &values[&role], &settings.sources);
@@ -199,6 +200,7 @@ fn check(scope: &ScopeArgs, settings: &ProcessSettings) -> anyhow::Result<()> {
             let warnings = Vec::new();
             SettingsValidation {
                 faults,
+                missing_choices: up::check::missing_choices(settings, &scope.site, &plan)?,
                 warnings,
                 exposed_secret_files: values
                     .values()
@@ -207,9 +209,9 @@ fn check(scope: &ScopeArgs, settings: &ProcessSettings) -> anyhow::Result<()> {
             }
         }
     };
+    faults.extend(missing_choices);
 
-    // A file that others can write fails this check. A starting service only warns about such a
-    // file, so that an upgrade does not stop the service.
+    // A service refuses to start with a file that others can write.
     for file in exposed_files {
         if file.is_writable_by_others {
             faults.push(file.to_string());

@@ -215,6 +215,29 @@ async fn config_check_and_up_refuse_invalid_settings_with_the_same_message() {
 }
 
 #[tokio::test]
+async fn the_check_of_a_real_chain_fails_until_its_reachable_gateway_has_a_token_or_is_public() {
+    let home = Home::new();
+    let template = json!({ "config": axolotl_common::genesis::chain_config(4242), "alloc": {} });
+    home.write("chain.json", &template.to_string());
+    home.write("token", &"5e".repeat(32));
+    let real = "BIND_ADDR=0.0.0.0\nGENESIS_TEMPLATE_FILE=chain.json";
+
+    home.write("a.env", real);
+    let remedies = ["GATEWAY_TOKEN_FILE", "WITHOUT=tokens"];
+    home.fail("config check --config a.env", 2, &remedies).await;
+
+    for settings in [
+        format!("{real}\nRPC_TOKEN_FILE=token"),
+        format!("{real}\nWITHOUT=tokens"),
+        "BIND_ADDR=0.0.0.0".to_owned(),
+    ] {
+        home.write("a.env", &settings);
+        let checked = home.json("config check --config a.env").await;
+        assert_eq!(checked["valid"], true, "{settings}: {checked}");
+    }
+}
+
+#[tokio::test]
 async fn every_service_reports_all_invalid_settings_and_flags_at_once() {
     let mut home = Home::new();
     home.set("BIND_ADDR", "nope");
@@ -401,11 +424,15 @@ async fn a_bad_certificate_or_url_in_a_list_is_a_warning_but_an_error_if_it_is_t
 }
 
 #[tokio::test]
-async fn a_secret_that_others_can_write_fails_the_check_and_one_that_they_can_read_warns() {
+async fn a_secret_that_others_can_write_is_refused_and_one_that_they_can_read_warns() {
     let mut home = Home::new();
     let file = home.write("token", &"5e".repeat(32));
     home.set("ADMIN_TOKEN_FILE", file.to_str().unwrap());
     let set_mode = |mode| fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();
+
+    set_mode(0o666);
+    home.fail("registry serve", 2, &["ADMIN_TOKEN_FILE=", "can write it"])
+        .await;
 
     for command in ["config check", "config check --role registry"] {
         set_mode(0o666);

@@ -102,6 +102,43 @@ pub(crate) fn faults(
     Ok(faults.lines)
 }
 
+/// Returns the choices that the gateway of a real chain lacks. They hold up no start.
+pub(crate) fn missing_choices(
+    settings: &ProcessSettings,
+    site: &SiteArgs,
+    plan: &SettingsPlan,
+) -> anyhow::Result<Vec<String>> {
+    // Compose publishes its ports on loopback only.
+    if site.docker {
+        return Ok(Vec::new());
+    }
+
+    // The registry may not have created this file yet, which would fail the validation.
+    let mut values = plan.of(Role::Gateway).clone();
+    values.remove("READ_TOKEN_FILE");
+    let validation = (settings.validate_role)(Role::Gateway, &values, &settings.sources);
+    if validation.missing_choices.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    // A template in a pipe cannot be read again, and is taken for a real chain's.
+    let is_development = match (
+        site.home()?.genesis(),
+        plan.text(Role::Registry, TEMPLATE).map(Path::new),
+    ) {
+        (Some(chain), _) => chain.is_development(),
+        (None, Some(file)) => {
+            file.is_file() && read_template(file).is_ok_and(|read| read.template.is_development())
+        }
+        (None, None) => true,
+    };
+    Ok(if is_development {
+        Vec::new()
+    } else {
+        validation.missing_choices
+    })
+}
+
 /// Checks that nodes answer the call by which the gateway finds them.
 pub(crate) fn check_methods(plan: &SettingsPlan, faults: &mut ConfigurationFaults) {
     if let Some(text) = plan.text(Role::Node, "RPC_METHODS")
