@@ -36,6 +36,9 @@ impl FaultModel {
     /// Each model with its name.
     pub const NAMES: &[(&str, Self)] = &[("crash", Self::Crash), ("byzantine", Self::Byzantine)];
 
+    /// The model of owners who name none. The [`Default`] is that of a chain without a charter.
+    pub const FOR_OWNERS: Self = Self::Byzantine;
+
     /// Returns how many survivors of `n` validators may lie.
     pub fn tolerated_liars(self, rule: QuorumRule, n: usize) -> usize {
         match self {

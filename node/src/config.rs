@@ -6,6 +6,7 @@ mod follow;
 mod history;
 
 mod memory;
+mod network;
 pub(crate) mod registry_file;
 mod rpc;
 mod traces;
@@ -27,8 +28,9 @@ use axolotl_common::{
 use axolotl_engine::sync::SyncMode;
 use axolotl_rpc::{AllowedOrigins, RpcLimits};
 use axolotl_service::{
+    audience::{self, Audience},
     password,
-    rpc_access::{RepublishingWarning, RpcAccess, TokenFile},
+    rpc_access::{RpcAccess, TokenFile},
     telemetry::{LogFormat, parse_filter},
     tls::ServerTls,
 };
@@ -36,6 +38,7 @@ use axolotl_settings::{
     ConfigurationFaults, Service, SettingSources,
     marks::{HelmValueMark, InputFileMark, ManagedNodeMark, SecurityMark},
     value,
+    without::Waiver,
 };
 use axolotl_storage::DataDir;
 use clap::{ArgAction, Args};
@@ -80,7 +83,8 @@ pub struct NodeArgs {
     #[arg(long, env = "HTTP_PORT", default_value = "8080")]
     #[arg(value_parser = value::port(), add = ManagedNodeMark::PerNode)]
     http_port: u16,
-    /// File with the token required to read /metrics and /status; if unset, no token is required. Reloaded without a restart.
+    /// File with the token required to read /metrics and /status; if unset, a real chain shows them to this machine only.
+    /// Reloaded without a restart.
     #[arg(long = "read-token-file", env = "READ_TOKEN_FILE", add = InputFileMark::File, add = SecurityMark)]
     #[arg(id = "read_token_file", value_name = "READ_TOKEN_FILE")]
     monitoring_token_file: Option<PathBuf>,
@@ -259,6 +263,8 @@ pub struct Config {
     pub node_id: Option<NodeId>,
     /// Whether the node asks to be the first validator in the genesis, and so the initial leader.
     pub is_initial_leader: bool,
+    /// Whether this member accepts that the registry's operator could fork a chain with owners.
+    pub trusts_operator: bool,
     /// Listen address of libp2p.
     pub p2p_address: SocketAddr,
     /// Listen address of the read-only HTTP server.
@@ -293,6 +299,8 @@ pub struct Config {
     pub follow_settings: Option<FollowSettings>,
     /// Whether followers may sync from this node. `None` allows it only on a development chain.
     pub serves_followers: Option<bool>,
+    /// Whether the blocks below the origin are given up.
+    pub is_old_history_waived: bool,
     /// Peers to dial at start.
     pub bootstrap_peers: Vec<String>,
     /// Genesis document.
@@ -331,14 +339,6 @@ pub struct Config {
     pub log_format: LogFormat,
     /// Log filter.
     pub log_filter: String,
-}
-
-impl Config {
-    /// Returns a warning if this node is a follower that serves a private chain without a token.
-    pub(crate) fn republishing(&self) -> Option<RepublishingWarning> {
-        let follow = self.follow_settings.as_ref()?;
-        follow.republishing(self.rpc_address.ip(), &self.rpc_access)
-    }
 }
 
 impl NodeArgs {
@@ -420,12 +420,16 @@ impl Service for NodeArgs {
     const ROLE: axolotl_settings::Role = axolotl_settings::Role::Node;
     type Config = Config;
 
-    fn warnings(config: &Config) -> Vec<String> {
-        config
-            .republishing()
-            .iter()
-            .map(ToString::to_string)
-            .collect()
+    fn missing_choices(config: &Config) -> Vec<String> {
+        let stored_genesis = config.data_dir.join("genesis.json");
+        let genesis = config.genesis_file.as_ref().unwrap_or(&stored_genesis);
+        let lacks_credential = config
+            .rpc_access
+            .lacks_credential_at(config.rpc_address.ip())
+            && !checks::is_development_genesis(genesis);
+
+        let fault = format!("this node {}", audience::remedy("RPC_TOKEN_FILE"));
+        Vec::from_iter(lacks_credential.then_some(fault))
     }
 
     fn validate(
@@ -447,6 +451,10 @@ impl Service for NodeArgs {
         let genesis_file = self.check_identity(faults);
 
         let bind = self.bind_addr;
+        let audience = Audience::new(
+            self.without.has(Waiver::Tokens),
+            network::is_private(sources),
+        );
         let state_history = self
             .state_history_retention
             .map(|StateHistoryArg(kept)| kept);
@@ -471,6 +479,12 @@ impl Service for NodeArgs {
         let mut advertised_hosts = advertised_hosts.split_terminator(',').map(str::to_owned);
 
         Some(Config {
+            is_old_history_waived: self
+                .without
+                .has(axolotl_settings::without::Waiver::OldHistory),
+            trusts_operator: self
+                .without
+                .has(axolotl_settings::without::Waiver::ByzantineModel),
             serves_followers: self
                 .follow
                 .should_serve_followers
@@ -491,7 +505,7 @@ impl Service for NodeArgs {
             key_password_file: self.key_password_file,
             rpc_cors_origins: self.rpc_cors_origins,
             rpc_limits: self.rpc.limits(),
-            rpc_access: self.rpc.access(faults),
+            rpc_access: self.rpc.access(audience, faults),
             rpc_tls: self.rpc.tls(faults),
             advertise_host: advertised_hosts.next().unwrap_or_else(|| {
                 if bind.is_unspecified() {

@@ -32,6 +32,8 @@ pub(crate) struct NodeHealthSources {
     pub(crate) readiness: watch::Receiver<Readiness>,
     /// What the registry last reported, if the node has a registry.
     pub(crate) registry_status_poller: Option<RegistryStatusPoller>,
+    /// Whether this member accepts that the registry's operator could fork the chain.
+    pub(crate) trusts_operator: bool,
 }
 
 impl NodeHealthSources {
@@ -89,7 +91,10 @@ fn observe(health: &NodeHealthSources, status: &NodeSelfStatus) -> NodeObservati
         chain_halt: status.chain_halt.as_deref().cloned(),
         disk: disk_space(node.data_dir.path()),
         due_tls_certificate_expiry: certificate_expiry.map(format_rfc3339_seconds),
+        lacks_credential: node.lacks_credential(),
         registry_call_error: outlook.last_failure,
+        owners_fault_model: set.ownership().map(|_| set.fault_model()),
+        trusts_operator: health.trusts_operator,
         chain_view: ChainView {
             is_follower: evidence.is_follower,
             head_timestamp: head.header.timestamp,

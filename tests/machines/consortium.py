@@ -93,6 +93,7 @@ class Member:
         (self.home / PACKAGE).symlink_to(HOME / PACKAGE)
         self.inventory.write_text((text or block("inventory")).replace("org2", self.name))
         self.list({f"m{index}": number for index, number in enumerate(machines, 1)})
+        self.set("axolotl_without", "[byzantine-model]")
         if not text:
             self.shell(block("owner key"))
 
@@ -252,7 +253,7 @@ def introduce():
 
 def form():
     """The members start their validators one after another, and no run waits for the next."""
-    FOUNDER.shell("rm -f chain.json; " + re.sub(r"--fund \S+", "--dev", block("template")))
+    FOUNDER.shell("rm -f chain.json; " + re.sub(r"--fund \S+", "--dev --fault-model crash", block("template")))
     FOUNDER.set("axolotl_genesis", "chain.json")
     assert "ERROR" not in FOUNDER.play(says=re.search(r"axolotl_registry_url: \S+", block("inventory"))[0])
     for member in FOUNDING[1:]:

@@ -16,7 +16,7 @@ pub use self::fault::NodeFault;
 pub(super) use self::fault::{FOLLOWER_STALE, NODE_NOT_READY};
 use super::{DiskSpace, Unready};
 use crate::{
-    Epoch, NodeId,
+    Epoch, FaultModel, NodeId,
     owners::{OwnerName, supermajority_of},
     registry_api::{
         ChainHalt, ChainView, HealthCondition, Notice, RegistryView, Role, ValidatorView,
@@ -42,8 +42,14 @@ pub struct NodeObservations {
     pub disk: Option<DiskSpace>,
     /// When the node's TLS certificate expires (RFC 3339), if it is due for renewal.
     pub due_tls_certificate_expiry: Option<String>,
+    /// Whether JSON-RPC listens for other machines, but refuses them because it has no token.
+    pub lacks_credential: bool,
     /// Why calls to the registry fail.
     pub registry_call_error: Option<String>,
+    /// The fault model that validators enforce, if the chain has owners.
+    pub owners_fault_model: Option<FaultModel>,
+    /// Whether this member accepts that the registry's operator could fork the chain.
+    pub trusts_operator: bool,
     /// The chain as the node sees it.
     pub chain_view: ChainView,
 }
@@ -75,9 +81,21 @@ impl NodeObservations {
         conditions.extend(registry_fault.map(|fault| fault.raise().quiet_if(is_cut_off)));
 
         conditions.extend(self.spare_condition());
+        conditions.extend(self.credential_fault().map(|fault| fault.raise()));
         conditions.extend(self.silent_members().map(|fault| fault.raise()));
         conditions.extend(self.maintenance_faults().iter().map(NodeFault::raise));
+        conditions.extend(self.fork_risk().map(|fault| fault.raise()));
         conditions
+    }
+
+    /// Returns a fault if the registry's operator could fork the chain. The node judges by its own
+    /// blocks, because the registry is the party in question.
+    fn fork_risk(&self) -> Option<NodeFault> {
+        match self.owners_fault_model? {
+            FaultModel::Byzantine => None,
+            FaultModel::Crash if self.trusts_operator => Some(NodeFault::OperatorTrusted),
+            FaultModel::Crash => Some(NodeFault::OperatorCanFork),
+        }
     }
 
     fn registry(&self) -> Option<&RegistryView> {
@@ -198,6 +216,11 @@ impl NodeObservations {
             "the registry reports: {}",
             detail.unwrap_or("no votes of it arrive")
         ))
+    }
+
+    fn credential_fault(&self) -> Option<NodeFault> {
+        let node = self.node_id.clone().filter(|_| self.lacks_credential)?;
+        Some(NodeFault::NoCredential { node })
     }
 
     fn registry_fault(&self) -> Option<NodeFault> {

@@ -89,6 +89,11 @@ impl HealthCondition {
         }
     }
 
+    /// Returns whether the condition asks for nothing: it neither alerts nor fails a check.
+    pub fn is_only_informative(&self) -> bool {
+        self.severity == Severity::Info && self.fails_status_check_from.is_none()
+    }
+
     /// Returns the labels of the condition's series in the metric of conditions.
     pub fn metric_labels(&self) -> [(&'static str, String); 4] {
         let [code, severity, alert, delay] = CONDITION_LABELS;

@@ -44,6 +44,9 @@ pub enum OwnerChange {
     Init {
         /// The owners and their validators.
         owners: Vec<FoundingOwner>,
+        /// The fault model that validators then enforce; `byzantine` if absent.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        fault_model: Option<FaultModel>,
     },
     /// Adds an owner.
     Add {
@@ -93,7 +96,7 @@ pub enum OwnerChange {
 impl fmt::Display for OwnerChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Init { owners } => write!(f, "the seats get {} owners", owners.len()),
+            Self::Init { owners, .. } => write!(f, "the seats get {} owners", owners.len()),
             Self::Add { name, seats, .. } => write!(f, "{name} becomes an owner (seats: {seats})"),
             Self::Remove { name } => write!(f, "owner {name} leaves with its seats"),
             Self::SetKey { name, key } => write!(f, "the owner key of {name} becomes {key}"),

@@ -72,6 +72,7 @@ impl Services {
         let health = NodeHealthSources {
             node: node(),
             readiness: listeners.readiness.subscribe(),
+            trusts_operator: config.trusts_operator,
             registry_status_poller: registry
                 .map(|registry| RegistryStatusPoller::new(registry, chain.clone())),
         };
@@ -223,6 +224,7 @@ impl Services {
                 transaction_gossip: consensus.transaction_gossip.clone(),
                 authority: storage.authority.clone(),
                 serves_followers: config.serves_followers.unwrap_or(is_development),
+                is_old_history_waived: config.is_old_history_waived,
             }),
             limits: config.rpc_limits.clone(),
             cors_origins: config.rpc_cors_origins.clone(),
@@ -305,6 +307,8 @@ fn assemble_node(
         data_dir: Arc::clone(data),
         catch_up_estimator: CatchUpEstimator::default(),
         block_progress: watch::Sender::default(),
+        rpc_access: config.rpc_access.clone(),
+        rpc_listen_address: config.rpc_address.ip(),
         rpc_certificate_expiry: config
             .rpc_tls
             .as_ref()

@@ -392,6 +392,8 @@ pub struct Config {
     pub node_settings: NodeSettings,
     /// Whether `NODE_ENV` holds something other than settings, such as Node.js's `production`.
     pub is_node_env_variable_ignored: bool,
+    /// The protections that the operator does without.
+    pub without: axolotl_settings::without::Without,
     /// Directory of the registry's data.
     pub data_dir: PathBuf,
     /// File of the admin token.
@@ -537,13 +539,17 @@ impl ServeArgs {
             },
             is_registration_open: self.is_registration_open,
             genesis_template_differences: None,
+            lost_protective_settings: Vec::new(),
+            is_declared_public: self.without.has(Waiver::Tokens),
             exposes_unconfirmed_plain_http: !self.bind_addr.is_loopback()
                 && !self.tls.is_remote_plain_http_intended,
             approved_validator_keys: self.approved_validator_keys.iter().copied().collect(),
             replaced_validator_data_ttl: self.replaced_validator_data_ttl,
-            backups: self
-                .archiver
-                .rules(self.backups.overdue_backup_rules, self.test_timer_divisor),
+            backups: self.archiver.rules(
+                self.backups.overdue_backup_rules,
+                self.without.has(Waiver::Backup),
+                self.test_timer_divisor,
+            ),
             available_zones: docker.zones(self.runtime),
             observers: self.observers.read(faults),
             max_data_bytes_per_node: self.node_limits.node_disk_bytes,
@@ -653,6 +659,7 @@ impl Service for ServeArgs {
             authority_key_password_file: self.authority_key_password_file.as_deref().map(absolute),
             authority_signing_command: self.authority_signing.command(),
             data_dir,
+            without: self.without,
             log_format: self.log_format,
             log_filter: self.log_filter,
             genesis: genesis?,

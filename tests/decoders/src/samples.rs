@@ -266,6 +266,7 @@ pub(crate) fn owner_changes() -> Vec<Vec<u8>> {
     let changes = [
         OwnerChange::Init {
             owners: vec![founder()],
+            fault_model: None,
         },
         OwnerChange::Add {
             name,

@@ -102,14 +102,14 @@ pub enum GenesisCommand {
     #[command(after_help = "Examples:
   axolotl genesis import genesis.json --out chain.json
   axolotl genesis import genesis.json --from-rpc http://old-node:8545 --history /srv/history --out continued.json
-  geth --datadir old dump > state.jsonl && axolotl genesis import genesis.json --state state.jsonl --out moved.json
-  axolotl genesis import --chain-id 31337 --state anvil-state.json --out local.json
+  geth --datadir old dump > state.jsonl && axolotl genesis import genesis.json --state state.jsonl --keep-heights=http://old-node:8545 --out moved.json
+  axolotl genesis import --chain-id 31337 --state anvil-state.json --restart-heights --out local.json
   axolotl up --genesis chain.json")]
     Import(Box<ImportArgs>),
     /// Check a chain that was imported with its heights: verify the copy of the old history, and compare the old node.
     ///
     /// Run it before you switch clients, and again before you delete the old node. The exit code is 1 if the copy is damaged
-    /// or an answer differs.
+    /// or incomplete, an answer differs, or no account could be compared with the old node.
     #[command(after_help = "Examples:
   axolotl genesis verify --history /srv/history --from-rpc http://old-node:8545 --genesis chain.json
   axolotl genesis verify --history /mnt/backup/history")]
@@ -148,8 +148,8 @@ pub struct OfflineArgs {
     /// validators; or the owner.txt that its playbook wrote. Repeat for each; every validator then needs an owner.
     #[arg(long = "owner", value_name = "NAME,KEY,VALIDATOR", value_parser = read_founder)]
     owners: Vec<FoundingOwner>,
-    /// What validators enforce in a quorum recovery [default: crash]. Under byzantine the registry's operator cannot fork the chain,
-    /// but only 3, 6, 9, ... validators recover automatically.
+    /// What validators enforce in a quorum recovery [default: byzantine]. Under crash a lost quorum is recovered with
+    /// fewer survivors, but the registry's operator could fork the chain.
     #[arg(long, value_name = "MODEL", requires = "owners", value_parser = fault_model)]
     fault_model: Option<FaultModel>,
 }
@@ -183,13 +183,13 @@ impl OfflineArgs {
     fn add_to(&self, axolotl: &mut Value) {
         if !self.owners.is_empty() {
             axolotl["owners"] = json!(self.owners);
-            let model = self.fault_model.unwrap_or_default();
+            let model = self.fault_model.unwrap_or(FaultModel::FOR_OWNERS);
             axolotl["faultModel"] = json!(model);
 
             let seats = self.owners.iter().map(|owner| owner.validators.len()).sum();
             let rule = serde_json::from_value(axolotl["quorum"].clone()).unwrap_or_default();
             if let Some(warning) = model.warning(rule, seats) {
-                output::note(&format!("warning: {warning}"));
+                output::note(&format!("note: {warning}"));
             }
         }
 

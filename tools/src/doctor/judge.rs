@@ -107,9 +107,6 @@ pub fn judge(facts: &DoctorObservations) -> Vec<DoctorFinding> {
     ];
 
     findings.extend(facts.own_node_conditions.as_deref().map(judge_conditions));
-    if let Some(warning) = &facts.republishing_warning {
-        findings.push(finding("access", CheckResult::Warn, warning, None));
-    }
     findings
 }
 
@@ -137,6 +134,8 @@ pub(super) fn judge_conditions(conditions: &[HealthCondition]) -> DoctorFinding 
         .any(|condition| condition.fails(StatusCheckStrictness::Check));
     if conditions.is_empty() {
         ok("health", "no node reports a fault")
+    } else if conditions.iter().all(HealthCondition::is_only_informative) {
+        ok("health", found)
     } else if has_failure {
         fail("health", found, advice)
     } else {

@@ -23,6 +23,9 @@ pub enum OwnersCommand {
         #[arg(long = "owner", required = true, value_name = "NAME,KEY,VALIDATOR")]
         #[arg(value_parser = axolotl_genesis::read_founder)]
         owners: Vec<FoundingOwner>,
+        /// What validators enforce in a quorum recovery [default: byzantine]. Under crash the registry's operator could fork the chain.
+        #[arg(long, value_name = "MODEL", value_parser = value::choice(FaultModel::NAMES))]
+        fault_model: Option<FaultModel>,
         #[command(flatten)]
         operator: OperatorArgs,
     },
@@ -89,7 +92,17 @@ impl OwnersCommand {
     /// Returns the change, and the registry that is to propose it.
     pub fn into_parts(self) -> (OwnerChange, OperatorArgs) {
         match self {
-            Self::Init { owners, operator } => (OwnerChange::Init { owners }, operator),
+            Self::Init {
+                owners,
+                fault_model,
+                operator,
+            } => (
+                OwnerChange::Init {
+                    owners,
+                    fault_model,
+                },
+                operator,
+            ),
             Self::Add {
                 name,
                 key,

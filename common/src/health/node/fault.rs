@@ -76,6 +76,11 @@ pub enum NodeFault {
     NoSpare { owner: OwnerName },
     /// The chain has owners, and none of them has endorsed this node.
     NotEndorsed,
+    /// This node listens for other machines, but refuses them because it has no token.
+    NoCredential {
+        /// Label of this node.
+        node: NodeId,
+    },
     /// A node of this node's owner has no space left, and cannot run.
     NodeDiskFull {
         /// Label of the node whose disk is full.
@@ -104,6 +109,10 @@ pub enum NodeFault {
         /// The owners none of whose validators vote.
         owners: Vec<OwnerName>,
     },
+    /// The chain has owners, and its validators do not enforce the `byzantine` fault model.
+    OperatorCanFork,
+    /// As `OperatorCanFork`, but this member has accepted it by name.
+    OperatorTrusted,
     /// A node does not answer a status request. Only the requesting command reports this fault.
     NoStatus {
         /// The URL to which the request was sent.
@@ -157,6 +166,9 @@ impl NodeFault {
                 .fails_check(),
             // If the owner needs this node, its validator raises `no_spare`.
             Self::NotEndorsed => AlertPolicy::INFO.fails_check(),
+            Self::OperatorCanFork => AlertPolicy::INFO.fails_strict().awaiting_choice(),
+            Self::OperatorTrusted => AlertPolicy::INFO,
+            Self::NoCredential { .. } => AlertPolicy::INFO.fails_check().awaiting_choice(),
             Self::DiskLow { .. } => {
                 AlertPolicy::warning("AxolotlDiskFullWithinADay").fails_strict()
             }
@@ -206,6 +218,9 @@ impl NodeFault {
             },
             Self::NoSpare { owner: owner() },
             Self::NotEndorsed,
+            Self::NoCredential {
+                node: NodeId::numbered(2),
+            },
             Self::NodeDiskFull {
                 node: NodeId::numbered(2),
             },
@@ -221,6 +236,8 @@ impl NodeFault {
             Self::MemberSilent {
                 owners: vec![owner()],
             },
+            Self::OperatorCanFork,
+            Self::OperatorTrusted,
             Self::NoStatus {
                 url: "http://10.0.0.4:8080".to_owned(),
                 cause: "connection refused".to_owned(),
@@ -269,6 +286,11 @@ impl fmt::Display for NodeFault {
             Self::NotEndorsed => f.write_str(
                 "no owner has endorsed this node, so it cannot take a seat; run your playbook, or `axolotl owner endorse`",
             ),
+            Self::NoCredential { node } => write!(
+                f,
+                "{node} has no token to ask for, so it answers only its own machine; set RPC_TOKEN_FILE there and at its \
+                 gateways, or declare the chain public with WITHOUT=tokens"
+            ),
             Self::NodeDiskFull { node } => write!(
                 f,
                 "the disk of {node} is full; free some space or enlarge it, and keep the node's data"
@@ -294,6 +316,14 @@ impl fmt::Display for NodeFault {
                 "no validator of {} votes; one more lost member would halt the chain, and the owners could then decide nothing. \
                  Call them, or have their seats moved while that is still possible",
                 Vec::from_iter(owners.iter().map(ToString::to_string)).join(", ")
+            ),
+            Self::OperatorCanFork => f.write_str(
+                "the registry's operator could fork this chain, whose validators do not enforce the byzantine fault model. The owners \
+                 end that by approving `axolotl registry owners set-fault-model byzantine`; to accept it, set WITHOUT=byzantine-model",
+            ),
+            Self::OperatorTrusted => f.write_str(
+                "the registry's operator could fork this chain, which WITHOUT=byzantine-model accepts. The owners end that by \
+                 approving `axolotl registry owners set-fault-model byzantine`",
             ),
             Self::NoStatus { url, cause } => write!(f, "the node at {url} gives no status: {cause}"),
             Self::GatewayNodeUnready { node } => write!(

@@ -284,3 +284,40 @@ fn a_follower_that_gets_no_blocks_reports_itself_as_stale_and_not_the_chain_as_h
     };
     assert_eq!(codes(NodeObservations::default(), stale), "stale");
 }
+
+#[test]
+fn under_the_crash_model_the_strict_check_fails_until_the_member_accepts_it() {
+    for (model, trusts_operator, expected) in [
+        (FaultModel::Byzantine, false, None),
+        (FaultModel::Byzantine, true, None),
+        (
+            FaultModel::Crash,
+            false,
+            Some((
+                "operator_can_fork",
+                Some(StatusCheckStrictness::Strict),
+                true,
+            )),
+        ),
+        (
+            FaultModel::Crash,
+            true,
+            Some(("operator_trusted", None, false)),
+        ),
+    ] {
+        let node = NodeObservations {
+            owners_fault_model: Some(model),
+            trusts_operator,
+            ..validator()
+        };
+        let conditions = node.conditions();
+        let found = conditions.iter().map(|one| {
+            (
+                one.code.as_str(),
+                one.fails_status_check_from,
+                one.awaits_choice,
+            )
+        });
+        assert_eq!(Vec::from_iter(found), Vec::from_iter(expected));
+    }
+}

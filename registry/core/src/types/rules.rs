@@ -33,13 +33,19 @@ pub struct ClusterRules {
     pub external_genesis_nodes_timeout: Duration,
     /// Whether a recovery assumes that the survivors of a lost quorum may lie.
     pub survivor_fault_model: FaultModel,
+    /// Whether this site accepts that the registry's operator could fork a chain with owners.
+    pub trusts_operator: bool,
     /// Whether unknown keys may register without the join token.
     pub is_registration_open: bool,
     /// Whether other machines can reach the API over plain HTTP, although no operator has confirmed
     /// that this is intended.
     pub exposes_unconfirmed_plain_http: bool,
+    /// Whether the operator has declared that anybody may use the chain without a token.
+    pub is_declared_public: bool,
     /// How the genesis template in the settings differs from the stored genesis, if it does.
     pub genesis_template_differences: Option<String>,
+    /// Protective settings that an earlier start had, and that are neither given nor waived now.
+    pub lost_protective_settings: Vec<String>,
     /// Keys that may become validators although the registry does not run their nodes.
     pub approved_validator_keys: BTreeSet<PublicKey>,
     /// How long the data of a replaced validator is kept.
@@ -79,9 +85,12 @@ impl ClusterRules {
             timings: Timings::PRODUCTION,
             external_genesis_nodes_timeout: Duration::ZERO,
             survivor_fault_model: FaultModel::Crash,
+            trusts_operator: false,
             is_registration_open: false,
             exposes_unconfirmed_plain_http: false,
+            is_declared_public: false,
             genesis_template_differences: None,
+            lost_protective_settings: Vec::new(),
             approved_validator_keys: BTreeSet::new(),
             replaced_validator_data_ttl: Duration::from_hours(1),
             backups: BackupRules::DEFAULT,

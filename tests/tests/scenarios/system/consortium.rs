@@ -241,10 +241,13 @@ impl Consortium {
                 Ok(())
             } else if mark == format!("machine {} in the background", self.registry) {
                 let (name, value) = Timers::Short.variable();
-                self.machines.start(
-                    self.registry,
-                    &format!("export {name}={value}\n{}", step.text),
-                )
+
+                // Only under `crash` do four validators recover from the loss of two.
+                let script = step
+                    .text
+                    .replace("genesis template", "genesis template --fault-model crash");
+                self.machines
+                    .start(self.registry, &format!("export {name}={value}\n{script}"))
             } else {
                 follow(&mut self.machines, step).await
             };

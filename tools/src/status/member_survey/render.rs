@@ -50,6 +50,8 @@ pub(crate) fn render(survey: &MemberSurvey, now: SystemTime, colours: bool) -> S
 fn describe(condition: &HealthCondition, colours: bool) -> String {
     let (severity, colour) = if condition.fails(StatusCheckStrictness::Check) {
         ("Fault", Colour::Red)
+    } else if condition.is_only_informative() {
+        ("Note", Colour::Yellow)
     } else {
         ("Warning", Colour::Yellow)
     };

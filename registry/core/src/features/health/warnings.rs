@@ -4,6 +4,7 @@ use std::fmt;
 
 use axolotl_common::{
     Epoch, FaultModel, Height, NodeId, OldestRelease, QuorumRule, ValidatorSet, Zone,
+    health::node::NodeFault,
     owners::OwnerName,
     registry_api::{MAX_LISTED_PEERS, Notice, ZoneLossEffect},
 };
@@ -39,6 +40,8 @@ pub enum OperatorWarning {
     OpenRegistration,
     /// Other machines can call by plain HTTP.
     PlainHttp,
+    /// Nodes listen for other machines, but refuse them because they have no token.
+    NoCredential { nodes: Vec<NodeId> },
     /// With `RECOVERY_TRUST` no recovery runs by itself.
     TrustNeverMet {
         /// The number of validators.
@@ -98,6 +101,10 @@ pub enum OperatorWarning {
     },
     /// The owners have no charter.
     NoCharter,
+    /// The chain has owners, and its validators do not enforce the `byzantine` fault model.
+    OperatorCanFork,
+    /// As `OperatorCanFork`, but this site has accepted it by name.
+    OperatorTrusted,
     /// The chain has owners or a block interval, and lacks the rules that 0.7 has for them.
     OldestReleaseNotRaised,
     /// Validators, or former ones, run a release that is no longer supported.
@@ -114,6 +121,8 @@ pub enum OperatorWarning {
         /// The fields that differ.
         differences: String,
     },
+    /// An earlier start had protective settings that this one neither has nor waives.
+    ProtectionLost { settings: Vec<String> },
     /// The operator stopped everything.
     ShutDown,
     /// The runtime cannot start nodes.
@@ -261,6 +270,10 @@ impl OperatorWarning {
             })),
             info.declare(&Self::ListCut { peers: 3, bars: 0 }),
             info.declare(&Self::NoCharter),
+            info.fails_strict()
+                .awaiting_choice()
+                .declare(&Self::OperatorCanFork),
+            info.declare(&Self::OperatorTrusted),
             info.declare(&Self::OldestReleaseNotRaised),
             info.declare(&Self::OwnerShare {
                 owner: "acme".parse().expect("a valid name"),
@@ -275,7 +288,15 @@ impl OperatorWarning {
                 platform,
             }),
             info.declare(&Self::OpenRegistration),
+            info.fails_check()
+                .awaiting_choice()
+                .declare(&Self::ProtectionLost {
+                    settings: vec!["BACKUP_URL".to_owned()],
+                }),
             info.declare(&Self::PlainHttp),
+            info.fails_check()
+                .awaiting_choice()
+                .declare(&Self::NoCredential { nodes: nodes() }),
             info.declare(&Self::TrustNeverMet { validators: 4 }),
             info.declare(&Self::FullZone {
                 zone: Some(zone()),
@@ -364,9 +385,21 @@ impl fmt::Display for OperatorWarning {
             Self::OpenRegistration => f.write_str(
                 "registration is open: anyone who can reach this port may join; set REGISTRATION=token",
             ),
+            Self::ProtectionLost { settings } => write!(
+                f,
+                "an earlier start had {}, and this one does not; set that again, or add {} to WITHOUT, and restart the registry",
+                settings.join(", "),
+                settings.join(",")
+            ),
             Self::PlainHttp => f.write_str(
                 "other machines can connect over plain HTTP, which exposes the admin token to the network: set TLS_PORT and \
                  leave BIND_ADDR at 127.0.0.1, or set INSECURE_HTTP=true on a trusted network",
+            ),
+            Self::NoCredential { nodes } => write!(
+                f,
+                "other machines are refused by {}, for want of a token; set RPC_TOKEN_FILE there and at the gateways, or \
+                 declare the chain public with WITHOUT=tokens",
+                join_labels(nodes)
             ),
             Self::TrustNeverMet { validators } => write!(
                 f,
@@ -424,8 +457,10 @@ impl fmt::Display for OperatorWarning {
             ),
             Self::NoCharter => f.write_str(
                 "the owners could not replace this registry; let them adopt a charter with \
-                 `axolotl registry owners set-fault-model crash`",
+                 `axolotl registry owners set-fault-model byzantine`",
             ),
+            Self::OperatorCanFork => NodeFault::OperatorCanFork.fmt(f),
+            Self::OperatorTrusted => NodeFault::OperatorTrusted.fmt(f),
             Self::OldestReleaseNotRaised => f.write_str(
                 "this chain keeps its old rules, so owners approve whole records instead of motions, and a block interval is \
                  only a pause; run `axolotl params set oldest-release=0.7`",
@@ -584,6 +619,7 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<OperatorWarning> {
         }),
         (peers + bars > 0).then_some(OperatorWarning::ListCut { peers, bars }),
         lacks_charter.then_some(OperatorWarning::NoCharter),
+        fork_warning(state),
         unraised_release_warning(state),
         state
             .rules
@@ -600,6 +636,16 @@ pub(crate) fn warnings(cluster: &Cluster) -> Vec<OperatorWarning> {
         .flatten()
         .chain(share_warnings(state))
         .collect()
+}
+
+/// Returns a warning if this registry's operator could fork a chain that has owners.
+pub(crate) fn fork_warning(state: &KernelState) -> Option<OperatorWarning> {
+    let enforced_model = state.membership.ownership()?.fault_model();
+    match enforced_model.unwrap_or_default() {
+        FaultModel::Byzantine => None,
+        FaultModel::Crash if state.rules.trusts_operator => Some(OperatorWarning::OperatorTrusted),
+        FaultModel::Crash => Some(OperatorWarning::OperatorCanFork),
+    }
 }
 
 /// Returns a warning if raising `oldest-release` would give the chain motions or a block period.
@@ -627,6 +673,30 @@ pub(crate) fn old_release_warning(state: &KernelState, now: Now) -> Option<Opera
         .map(|node| node.record.label.clone())
         .collect();
     (!nodes.is_empty()).then_some(OperatorWarning::ReleaseTooOld { nodes })
+}
+
+/// Returns a warning about the running nodes that refuse other machines for want of a token.
+pub(crate) fn credential_warning(state: &KernelState, now: Now) -> Option<OperatorWarning> {
+    // A node learns that the chain is public only from the answer to its heartbeat.
+    if state.rules.is_declared_public {
+        return None;
+    }
+
+    let lacks_credential = |node: &&Node| {
+        let heartbeat = node.volatile.last_heartbeat.as_ref();
+        heartbeat.is_some_and(|(received_at, heartbeat)| {
+            heartbeat.lacks_credential && state.rules.is_recent(*received_at, now)
+        })
+    };
+    let nodes: Vec<NodeId> = state
+        .nodes
+        .all()
+        .values()
+        .filter(lacks_credential)
+        .filter(|node| state.is_trusted(&node.record))
+        .map(|node| node.record.label.clone())
+        .collect();
+    (!nodes.is_empty()).then_some(OperatorWarning::NoCredential { nodes })
 }
 
 /// Returns a warning for each owner of a third of the seats or more.

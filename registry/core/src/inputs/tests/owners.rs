@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::{hand_started::Site, *};
 use crate::{
+    features::health::warnings::{OperatorWarning, fork_warning},
     kernel::membership::EpochRecordSource,
     types::{endorsements::EXTRA_ENDORSEMENTS, owner_refusal::OwnershipCallRefusal},
 };
@@ -23,7 +24,11 @@ pub(crate) fn founders() -> Vec<FoundingOwner> {
 }
 
 pub(crate) fn owned_settings() -> CoreSettings {
-    let template = json!({ "config": chain_config(7), "axolotl": { "owners": founders() } });
+    settings_with(&json!({ "owners": founders(), "faultModel": "crash" }))
+}
+
+fn settings_with(axolotl: &serde_json::Value) -> CoreSettings {
+    let template = json!({ "config": chain_config(7), "axolotl": axolotl });
     CoreSettings {
         genesis_template: GenesisTemplate::parse(template.to_string().as_bytes()).unwrap(),
         ..settings()
@@ -167,7 +172,10 @@ fn an_invalid_change_of_owners_is_refused_and_no_record_is_signed() {
     };
     let table = [
         (
-            OwnerChange::Init { owners: founders() },
+            OwnerChange::Init {
+                owners: founders(),
+                fault_model: None,
+            },
             OwnershipCallRefusal::Owned,
         ),
         (OwnerChange::Withdraw, OwnershipCallRefusal::Unchanged),
@@ -200,4 +208,25 @@ fn an_invalid_change_of_owners_is_refused_and_no_record_is_signed() {
         Some(OwnershipCallRefusal::Owned)
     );
     assert!(disk.stored.epoch_records.is_empty());
+}
+
+#[test]
+fn owners_get_the_byzantine_model_unless_they_name_crash_which_the_status_then_reports() {
+    let unnamed = json!({ "owners": founders() });
+    let crash = json!({ "owners": founders(), "faultModel": "crash" });
+
+    for (axolotl, trusts_operator, expected) in [
+        (&unnamed, false, None),
+        (&crash, false, Some(OperatorWarning::OperatorCanFork)),
+        (&crash, true, Some(OperatorWarning::OperatorTrusted)),
+    ] {
+        let mut settings = settings_with(axolotl);
+        settings.rules.trusts_operator = trusts_operator;
+        let mut disk = empty_disk();
+        let life = formed(&mut disk, settings);
+
+        let state = life.core.state();
+        assert!(state.membership.ownership().is_some());
+        assert_eq!(fork_warning(state), expected);
+    }
 }

@@ -153,8 +153,14 @@ impl GovernanceProposalHandler<'_> {
         };
 
         let (members, ownership) = match (change, chain.validators_in_force.ownership()) {
-            (OwnerChange::Init { owners }, None) => {
-                let (members, first_ownership) = roster.with_first_owners(owners)?;
+            (
+                OwnerChange::Init {
+                    owners,
+                    fault_model,
+                },
+                None,
+            ) => {
+                let (members, first_ownership) = roster.with_first_owners(owners, *fault_model)?;
 
                 // A `ProposedChange` says only how many seats each owner has. To recognise a
                 // repeated request, also compare which validator belongs to which owner.

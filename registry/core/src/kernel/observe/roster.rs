@@ -134,12 +134,14 @@ impl ProposedValidatorsBuilder<'_> {
     pub(crate) fn with_first_owners(
         &self,
         founders: &[FoundingOwner],
+        fault_model: Option<FaultModel>,
     ) -> Result<(Vec<Member>, Ownership), OwnershipCallRefusal> {
         let members = self.chain.validators_in_force.members();
         let ownership = Ownership {
-            charter: Some(OwnersCharter::default()),
+            charter: Some(fault_model.unwrap_or(FaultModel::FOR_OWNERS).into()),
             ..FoundingOwner::ownership(founders, members)?
         };
+        ownership.check_quorum(self.observed.quorum_rule)?;
         Ok((members.to_vec(), ownership))
     }
 

@@ -52,7 +52,9 @@ impl Consortium {
             nodes: BTreeMap::new(),
         };
         let funded = SigningAccount::dev(FUNDED).address();
-        let mut line = format!("genesis template --chain-id 4242 --fund {funded}=1000ether");
+        let mut line = format!(
+            "genesis template --chain-id 4242 --fault-model crash --fund {funded}=1000ether"
+        );
         for number in 1..=OWNERS {
             let owner = this
                 .json(&format!("owner new-key owner{number}.key"))
@@ -138,7 +140,9 @@ impl Consortium {
 
     pub(super) async fn start_gateway(&mut self) -> anyhow::Result<JsonRpcClient> {
         let mut settings = self.credentials.server_settings();
+        let own_node = self.client(1)?.url().to_owned();
         settings.extend([
+            ("GATEWAY_NODES".to_owned(), own_node),
             ("GATEWAY_TOKEN_FILE".to_owned(), self.credentials.tokens()),
             ("CA_FILE".to_owned(), self.credentials.certificate()),
         ]);

@@ -105,6 +105,15 @@ impl Deployment {
         slow.chain(["ADDRESS_INDEX=true".to_owned()]).collect()
     }
 
+    /// Returns the setting with which a member accepts the `crash` model of a chain with owners.
+    fn waiver(&self) -> &'static str {
+        if self.owners {
+            "WITHOUT=byzantine-model"
+        } else {
+            ""
+        }
+    }
+
     fn if_secure<'a>(&self, settings: &'a str) -> &'a str {
         if self.secure { settings } else { "" }
     }
@@ -131,9 +140,11 @@ impl Deployment {
             self.if_secure("READ_TOKEN_FILE=token")
         );
         let tls = self.if_secure(TLS);
+        let mut rpc_urls = Vec::new();
         for (number, &machine) in (1..).zip(&self.machines).filter(|_| !self.managed) {
             let (name, host) = (format!("node{number}"), host(machine));
             let (p2p, http, rpc) = (free_port()?, free_port()?, free_port()?);
+            rpc_urls.push(format!("https://{host}:{rpc}"));
             let zone = if self.zones {
                 format!("ZONE=m{machine}")
             } else {
@@ -141,8 +152,9 @@ impl Deployment {
             };
             let settings = format!(
                 "NODE_ID={name} BIND_ADDR={host} ADVERTISE_ADDR={host} PORT={p2p} HTTP_PORT={http} RPC_PORT={rpc} \
-                 JOIN_TOKEN_FILE=join_token {} {zone} {registry} {tls}",
-                self.of_nodes().join(" ")
+                 JOIN_TOKEN_FILE=join_token {} {zone} {registry} {tls} {}",
+                self.of_nodes().join(" "),
+                self.waiver()
             );
             shell.write_settings(&name, &settings).await?;
             units.push(Unit::new(
@@ -156,10 +168,17 @@ impl Deployment {
             free_port()?,
             self.if_secure("CA_FILE=cas.pem GATEWAY_TOKEN_FILE=token"),
         );
+
+        // On a chain with owners, a gateway sends its token only to the nodes that it is given.
+        let nodes = if self.owners && self.secure {
+            format!("GATEWAY_NODES={}", rpc_urls.join(","))
+        } else {
+            String::new()
+        };
         shell
             .write_settings(
                 "gateway",
-                &format!("GATEWAY_PORT={port} {registry} {tls} {access}"),
+                &format!("GATEWAY_PORT={port} {registry} {tls} {access} {nodes}"),
             )
             .await?;
         let url = format!("http{}://{}:{port}", self.if_secure("s"), host(0));
@@ -181,6 +200,9 @@ impl Deployment {
                 " --owner org{number},$(axolotl owner new-key org{number}.key --json | jq -r .public_key),\
                  $(axolotl keys init --data-dir node{number}/node --node-id node{number} --json | jq -r .public_key)"
             );
+        }
+        if self.owners {
+            line += " --fault-model crash";
         }
         if self.offline {
             line += " --offline-key $(axolotl authority new-key offline.key --json | jq -r .public_key)";
@@ -229,8 +251,9 @@ impl Deployment {
         let urls = Vec::from_iter(places.iter().map(url)).join(",");
         let (timers, divisor) = Timers::Short.variable();
         let common = format!(
-            "{timers}={divisor} GENESIS_TEMPLATE_FILE=chain.json ALERT_WEBHOOK_URL={webhook} SPARE_NODES={} {}",
+            "{timers}={divisor} GENESIS_TEMPLATE_FILE=chain.json ALERT_WEBHOOK_URL={webhook} SPARE_NODES={} {} {}",
             self.spares(),
+            self.waiver(),
             self.runtime(&urls)?
         );
         for place @ &(machine, port, tls_port) in &places {

@@ -31,7 +31,7 @@ const REGISTRY_SETTINGS: &str = "BIND_ADDR=0.0.0.0 INSECURE_HTTP=true RUNTIME=no
 GENESIS_TEMPLATE_FILE=chain.json";
 /// The member's read token is not the registry's.
 pub(super) const NODE_SETTINGS: &str = "NODE_ID=node$K DATA_DIR=disk/data BIND_ADDR=0.0.0.0 ADVERTISE_ADDR=10.0.0.$K \
-RPC_PORT=8546 SERVE_FOLLOWERS=true REGISTRY_URL=http://10.0.0.9:9090 READ_TOKEN_FILE=$MACHINES/machine8/read_token";
+WITHOUT=${WITHOUT:+$WITHOUT,}byzantine-model RPC_PORT=8546 SERVE_FOLLOWERS=true REGISTRY_URL=http://10.0.0.9:9090 READ_TOKEN_FILE=$MACHINES/machine8/read_token";
 /// Checks both nodes from the member's own computer.
 pub(super) const CHECK: &str = "axolotl status --check --strict --read-token-file read_token \
 --node http://10.0.0.4:8080 --node http://10.0.0.5:8080";
@@ -63,7 +63,8 @@ impl Consortium {
         let disk = Tmpfs::mount(machines.home_of(FIRST).join("disk"), "512m")?;
 
         let mut found =
-            "axolotl genesis template --chain-id 4242 --dev --out chain.json".to_owned();
+            "axolotl genesis template --chain-id 4242 --dev --fault-model crash --out chain.json"
+                .to_owned();
         let mut endorsed = Vec::new();
         for number in 1..=SECOND {
             let init = "axolotl keys init --node-id node$K --data-dir disk/data --json";
@@ -137,8 +138,11 @@ impl Consortium {
              RPC_PORT=8546 > follower.env"
         );
         self.machines.run(FOLLOWER, &write_settings).await?;
-        self.machines
-            .launch(FOLLOWER, "node", "exec axolotl node --config follower.env")?;
+        self.machines.launch(
+            FOLLOWER,
+            "node",
+            "WITHOUT=${WITHOUT:+$WITHOUT,}byzantine-model exec axolotl node --config follower.env",
+        )?;
         self.start_gateway(FOLLOWER, &[FOLLOWER])?;
 
         let is_current = "curl --silent --fail http://127.0.0.1:8545/currentz";

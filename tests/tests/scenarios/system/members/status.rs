@@ -88,6 +88,22 @@ async fn status_and_doctor_work_from_a_members_deployment_directory_and_on_its_m
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn under_crash_a_members_strict_check_passes_only_while_it_accepts_that() -> anyhow::Result<()>
+{
+    let consortium = Consortium::start().await?;
+    let check = super::consortium::CHECK;
+    let seen = consortium.passes(check).await?;
+    ensure_says(&seen, &["could fork this chain"])?;
+
+    consortium.switch_off(SECOND)?;
+    consortium.supervise_with(SECOND, "WITHOUT=tokens")?;
+    consortium
+        .fails(OPERATOR, check, "set WITHOUT=byzantine-model")
+        .await?;
+    consortium.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_passes_its_checks_until_it_is_cut_off() -> anyhow::Result<()> {
     let consortium = Consortium::start().await?;
     let machines = &consortium.machines;

@@ -44,7 +44,7 @@ pub(super) async fn start_services(world: &mut World) -> anyhow::Result<()> {
     if !host.runs("registry") {
         let line = format!(
             "RUNTIME=none MIN_NODES=1 GENESIS_NODES={} GENESIS_TEMPLATE_FILE={} \
-             DATA_DIR=chain/registry PORT={} {} registry serve",
+             DATA_DIR=chain/registry PORT={} {} WITHOUT=backup,byzantine-model registry serve",
             deployment.validators,
             past::TEMPLATE,
             host.shell.0.ports().registry,
@@ -142,6 +142,9 @@ pub(super) async fn create(world: &mut World) -> anyhow::Result<()> {
         let owner_key = governance::new_key(&world.site.host, &line).await?;
         let node_key = &world.site.machines[index].identity.public_key;
         owner_flags += &format!(" --owner org{owner},{owner_key},{node_key}");
+    }
+    if !owner_flags.is_empty() {
+        owner_flags += " --fault-model crash";
     }
     past::write_template(world, &owner_flags).await?;
     if world.deployment.raises_oldest_release {
