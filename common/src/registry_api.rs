@@ -46,7 +46,7 @@ pub use self::{
         BeginMaintenance, EndMaintenance, MAINTENANCE_EXPIRED, MAX_MAINTENANCE_S, MaintenancePhase,
         MaintenanceStatus,
     },
-    node_list::{NodeList, NodeRoute},
+    node_list::{ListedOwner, NodeList, NodeRoute},
     notice::{CodedNotice, Notice},
     observers::ObserverStatus,
     operator::{AcceptedChangeResponse, ScaleRequest},
@@ -436,6 +436,9 @@ pub struct Heartbeat {
         skip_serializing_if = "Option::is_none"
     )]
     pub tls_expires_unix_s: Option<u64>,
+    /// Whether JSON-RPC listens for other machines, but refuses them because it has no token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_credential: bool,
     /// The last commit certificate of each epoch that the registry asked for in `wanted_ends`.
     #[serde(rename = "epoch_ends", default, skip_serializing_if = "Vec::is_empty")]
     pub epoch_end_certificates: Vec<CommitCertificate>,
@@ -504,6 +507,10 @@ pub struct HealthResponse {
     /// Whether a validator that received a `hold` at its start must still not vote.
     #[serde(rename = "held", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_still_ordered_not_to_vote: bool,
+    /// Whether nodes without a token must refuse other machines. Absent if the chain is declared
+    /// public, and in the answers of release 0.7.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_private: bool,
     /// Ended epochs whose last commit certificate the registry lacks. The node sends those that it
     /// has in the `epoch_ends` of its heartbeats.
     #[serde(rename = "wanted_ends", default, skip_serializing_if = "Vec::is_empty")]
@@ -714,6 +721,9 @@ pub struct StatusResponse {
     /// `token` if a new node needs a token to register, otherwise `open`.
     #[serde(rename = "registration")]
     pub registration_mode: String,
+    /// Whether the operator has declared the chain public, with `WITHOUT=tokens`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_declared_public: bool,
     /// Hash of the genesis document, once it is formed.
     pub genesis_hash: Option<Hash>,
     /// Chain id, once the genesis is formed.

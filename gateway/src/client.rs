@@ -294,6 +294,11 @@ impl GatewayHttpClient {
         self.is_development_chain.get() == Some(&true)
     }
 
+    /// Returns whether a node has shown which kind of chain this is.
+    pub(crate) fn knows_chain(&self) -> bool {
+        self.is_development_chain.get().is_some()
+    }
+
     /// Returns the height at which the chain begins, once a node has answered.
     pub(crate) fn origin(&self) -> Option<Origin> {
         self.genesis_height.get().copied()
@@ -624,6 +629,7 @@ impl GatewayHttpClient {
         &self,
         urls: &RegistryUrls,
         token_file: Option<&Path>,
+        needs_full_status: bool,
         cached: &mut CachedList,
     ) -> Result<NodeList, StatusError> {
         // Read the token each time: a registry that starts alongside the gateway may not have
@@ -632,9 +638,10 @@ impl GatewayHttpClient {
 
         let request = |url: &str| {
             let request = self.registry_http.current().get(format!("{url}/status"));
-            let mut request = request
-                .header(PREFER_HEADER, MINIMAL)
-                .timeout(STATUS_TIMEOUT);
+            let mut request = request.timeout(STATUS_TIMEOUT);
+            if !needs_full_status {
+                request = request.header(PREFER_HEADER, MINIMAL);
+            }
             if let Some((tag, _)) = &*cached {
                 request = request.header(IF_NONE_MATCH, tag.clone());
             }

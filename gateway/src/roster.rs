@@ -47,6 +47,50 @@ impl Prospect {
     }
 }
 
+/// Which nodes may get the token that the gateway sends with each call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TokenRecipients {
+    /// The gateway has no such token.
+    NoToken,
+    /// The registry has not yet shown whether the chain has owners.
+    Unknown,
+    /// The chain has one operator, so every approved node may.
+    AllApproved,
+    /// The chain has owners, so the registry also lists other members' nodes. Only the nodes in
+    /// `GATEWAY_NODES` are known to be this member's.
+    ConfiguredOnly,
+}
+
+impl TokenRecipients {
+    /// Takes note of a list of the gateway's chain. A chain never loses its owners, so a list
+    /// without them, as from an old backup, undoes nothing.
+    pub(crate) fn learn(&mut self, pinned: Option<Hash>, list: &NodeList) {
+        let is_own_chain = list
+            .genesis_hash
+            .is_some_and(|theirs| pinned.is_none_or(|ours| ours == theirs));
+        let is_settled = matches!(self, Self::NoToken | Self::ConfiguredOnly);
+        if is_settled || !is_own_chain {
+            return;
+        }
+
+        *self = if list.owners.is_empty() {
+            Self::AllApproved
+        } else {
+            Self::ConfiguredOnly
+        };
+    }
+
+    /// Returns whether the gateway must call none of the registry's nodes.
+    pub(crate) fn excludes_listed_nodes(self, pinned: Option<Hash>) -> bool {
+        match self {
+            Self::NoToken | Self::AllApproved => false,
+            // With a pin, `update` ignores the list and keeps the nodes that were saved.
+            Self::Unknown => pinned.is_none(),
+            Self::ConfiguredOnly => true,
+        }
+    }
+}
+
 /// Updates `known_nodes` from the registry's status. Returns a warning if its list seems wrong.
 pub(crate) fn update(
     known_nodes: &mut Vec<NodeEndpoints>,

@@ -8,7 +8,7 @@ use std::{
 use alloy_primitives::B256;
 use axolotl_common::Hash;
 use axolotl_jsonrpc::{error::RpcError, reasons::HISTORY_UNAVAILABLE};
-use axolotl_service::http_client;
+use axolotl_service::{audience, http_client};
 use axolotl_userfile::time::format_rfc3339_seconds;
 use reqwest::StatusCode;
 
@@ -35,6 +35,12 @@ pub(crate) enum GatewayWarning {
         "none of the registry's nodes responds; using nodes that it listed earlier. Check whether it was restored from an old backup"
     )]
     RegistryStale,
+    #[error("the gateway {}", audience::remedy("GATEWAY_TOKEN_FILE"))]
+    NoCredential,
+    #[error(
+        "this chain has owners, and other members' nodes must not get this gateway's token, so it calls none of the registry's nodes; set GATEWAY_NODES to the JSON-RPC URLs of your own nodes"
+    )]
+    OwnNodesUnknown,
     #[error("cannot get the node list from the registry: {cause}; using the last known nodes")]
     RegistryUnreachable { cause: String },
     #[error("cannot call {node}: {cause}")]
@@ -123,6 +129,8 @@ impl GatewayWarning {
             Self::RegistryUnreachable { .. } => "registry_unreachable",
             Self::NodeUnreachable { .. } => "node_unreachable",
             Self::RegistryStale => "registry_stale",
+            Self::NoCredential => "no_credential",
+            Self::OwnNodesUnknown => "own_nodes_unknown",
             Self::NodeOfOtherChain { .. } => "node_of_other_chain",
             Self::NoCurrentNode => "no_current_node",
             Self::HeadUnreachable { .. } => "head_unreachable",

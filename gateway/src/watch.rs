@@ -2,6 +2,7 @@
 //! warnings. A server is polled unless its [`ServerFeed`], a response that stays open, is live.
 
 use std::{
+    net::IpAddr,
     path::PathBuf,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
@@ -25,7 +26,7 @@ use crate::{
     nodes::{Node, NodeEndpoints},
     pin::Pin,
     relay::Relay,
-    roster,
+    roster::{self, TokenRecipients},
     sent::{CUT_OFF_TIME, GOSSIP_TIME},
     warning_log::WarningLog,
     warnings::GatewayWarning,
@@ -46,11 +47,13 @@ pub(crate) struct GatewayMonitor {
     gateway: Gateway,
     registry_urls: Option<RegistryUrls>,
     registry_read_token_file: Option<PathBuf>,
+    listen_address: IpAddr,
     data_dir: Option<PathBuf>,
     certificate_expiry: CertificateExpiry,
     configured_nodes: Vec<NodeEndpoints>,
     /// The nodes that the registry has listed. They are kept while the registry is down.
     registry_nodes: Vec<NodeEndpoints>,
+    token_recipients: TokenRecipients,
     cached_node_list: CachedList,
     history_floor: KnownFloor,
     /// At most one feed for each node that is ready.
@@ -118,11 +121,16 @@ impl GatewayMonitor {
         Self {
             gateway,
             registry_urls: config.registry_urls.clone(),
+            listen_address: config.listen_address.ip(),
             registry_read_token_file: config.registry_read_token_file.clone(),
             data_dir: config.data_dir.clone(),
             certificate_expiry: certificate,
             configured_nodes,
             registry_nodes,
+            token_recipients: match config.node_token {
+                Some(_) => TokenRecipients::Unknown,
+                None => TokenRecipients::NoToken,
+            },
             cached_node_list: None,
             history_floor: floor,
             node_feeds: Vec::new(),
@@ -170,6 +178,7 @@ impl GatewayMonitor {
                     .then_some(GatewayWarning::NoCurrentNode),
             );
             warnings.extend(self.unreachable_head());
+            warnings.extend(self.missing_credential());
             self.report(warnings);
 
             let nodes = &self.gateway.relay.nodes;
@@ -197,6 +206,17 @@ impl GatewayMonitor {
         if let Err(warning) = self.save_pin().await {
             tracing::warn!(code = warning.code(), "{warning}");
         }
+    }
+
+    /// Returns a warning if the gateway listens for other machines, but has to refuse them.
+    fn missing_credential(&self) -> Option<GatewayWarning> {
+        let gateway = &self.gateway;
+        let refuses_callers = gateway.relay.client.knows_chain()
+            && gateway.access.is_open()
+            && gateway
+                .audience()
+                .may_exclude_callers_of(self.listen_address);
+        refuses_callers.then_some(GatewayWarning::NoCredential)
     }
 
     /// Polls the nodes and the registry, unless they have a live feed. Returns the problems found.
@@ -230,6 +250,8 @@ impl GatewayMonitor {
                 relay.client.registry_status(
                     urls,
                     self.registry_read_token_file.as_deref(),
+                    // The short list of a registry of 0.7 does not name the owners.
+                    self.token_recipients == TokenRecipients::Unknown,
                     &mut self.cached_node_list,
                 )
             });
@@ -257,12 +279,17 @@ impl GatewayMonitor {
                 let is_callable = |endpoints: &NodeEndpoints| {
                     callable.iter().any(|node| node.endpoints == *endpoints)
                 };
-                warnings.push(roster::update(
-                    &mut self.registry_nodes,
-                    pinned,
-                    &status,
-                    is_callable,
-                ));
+                self.token_recipients.learn(pinned, &status);
+                if self.token_recipients.excludes_listed_nodes(pinned) {
+                    self.registry_nodes.clear();
+                } else {
+                    warnings.push(roster::update(
+                        &mut self.registry_nodes,
+                        pinned,
+                        &status,
+                        is_callable,
+                    ));
+                }
                 self.update_node_list().await;
             }
             Some(Err(error)) => {
@@ -270,6 +297,10 @@ impl GatewayMonitor {
                 warnings.push(Some(GatewayWarning::RegistryUnreachable { cause }));
             }
         }
+
+        let lacks_own_nodes = self.token_recipients == TokenRecipients::ConfiguredOnly
+            && self.configured_nodes.is_empty();
+        warnings.push(lacks_own_nodes.then_some(GatewayWarning::OwnNodesUnknown));
 
         let is_reported_by_registry = |warning: &GatewayWarning| match warning {
             GatewayWarning::NodeUnreachable { node, .. } => {

@@ -22,6 +22,16 @@ pub struct NodeList {
     pub block_retention_floor: Option<HistoryFloor>,
     /// The nodes, keyed by label.
     pub nodes: BTreeMap<NodeId, NodeRoute>,
+    /// The owners of the seats. Releases up to 0.7 name them only in the full status.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub owners: Vec<ListedOwner>,
+}
+
+/// The part of an owner's status that does not change with its nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedOwner {
+    /// Name of the owner.
+    pub name: crate::owners::OwnerName,
 }
 
 /// The fields of [`super::NodeStatus`] that a gateway needs for routing.
@@ -76,6 +86,12 @@ impl From<StatusResponse> for NodeList {
             genesis_hash: status.genesis_hash,
             block_retention_floor: status.block_retention_floor,
             nodes: nodes.collect(),
+            owners: Vec::from_iter(
+                status
+                    .owners
+                    .into_iter()
+                    .map(|owner| ListedOwner { name: owner.name }),
+            ),
         }
     }
 }

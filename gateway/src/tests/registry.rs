@@ -56,6 +56,43 @@ async fn the_registry_gets_the_read_token_and_only_approved_nodes_are_called() {
 }
 
 #[tokio::test]
+async fn on_a_chain_with_owners_the_token_goes_only_to_the_configured_nodes() {
+    let (own, foreign) = (Node::start(5), Node::start(9));
+    let short = status(json!({ "node2": listed("node2", &foreign, true) }));
+    let mut full = short.clone();
+    full["owners"] = json!([{ "name": "org1" }, { "name": "org2" }]);
+
+    // A registry of 0.7 names the owners only in its full status.
+    let requests = Arc::new(std::sync::atomic::AtomicUsize::new(0));
+    let counter = Arc::clone(&requests);
+    let answer = async move |headers: HeaderMap| {
+        counter.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        Json(if headers.contains_key("prefer") {
+            short
+        } else {
+            full
+        })
+    };
+    let (registry, _, _) = serve(Router::new().route("/status", get(answer)));
+    let client = Client::with(&[], |args| {
+        args.registry_urls = format!("http://{registry}").parse().ok();
+        args.node_urls = vec![format!("http://{}", own.address)];
+        args.node_token = Some("a-token-of-nodes".parse().unwrap());
+    })
+    .await;
+
+    let nodes = &client.gateway.relay.nodes;
+    until("three lists are read", || {
+        requests.load(std::sync::atomic::Ordering::Relaxed) > 3 && nodes.count() > 0
+    })
+    .await;
+    assert_eq!(nodes.all().len(), 1);
+    assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x5");
+    assert!(own.chain().token.is_some());
+    assert_eq!(foreign.chain().token, None);
+}
+
+#[tokio::test]
 async fn nodes_are_found_behind_replicas_that_hang_or_are_unavailable() {
     let node = Node::start(5);
     let status = status(json!({ "node1": listed("node1", &node, true) }));
@@ -221,10 +258,14 @@ async fn a_node_list_that_is_not_modified_is_taken_from_the_cache() {
     let urls: RegistryUrls = format!("http://{registry}").parse().unwrap();
     let client = Client::with(&[&node], |_| {}).await;
     let (client, mut cached) = (&client.gateway.relay.client, None);
-    let first = client.registry_status(&urls, None, &mut cached).await;
+    let first = client
+        .registry_status(&urls, None, false, &mut cached)
+        .await;
     assert_eq!(first.unwrap().nodes.len(), 1);
     // Marks the cached list.
     cached.as_mut().unwrap().1.genesis_hash = None;
-    let second = client.registry_status(&urls, None, &mut cached).await;
+    let second = client
+        .registry_status(&urls, None, false, &mut cached)
+        .await;
     assert_eq!(second.unwrap().genesis_hash, None);
 }

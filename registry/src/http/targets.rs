@@ -1,12 +1,39 @@
 //! `GET /metrics/targets`: the nodes' metrics addresses, for Prometheus' HTTP service discovery.
 //! Replacement nodes are thus scraped without a change of configuration.
 
-use axolotl_common::registry_api::{NodeState, NodeStatus, Problem};
-use axum::{Json, extract::State};
-use serde::Serialize;
+use axolotl_common::{
+    owners::OwnerName,
+    registry_api::{NodeState, NodeStatus, Problem},
+};
+use axum::{
+    Json,
+    extract::{Query, State, rejection::QueryRejection},
+};
+use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{ApiState, error::ApiError, reader::ReadCall};
+use super::{
+    ApiState,
+    error::{ApiError, RequestFault},
+    reader::ReadCall,
+};
+
+#[derive(Debug, Deserialize)]
+pub(super) struct TargetsQuery {
+    owner: Option<OwnerName>,
+}
+
+/// Checks that a list for this owner has the nodes of one member. Prometheus sends its read token
+/// to each target, so a list of all nodes would give one member's token to the others.
+fn check_owner(requested: Option<&OwnerName>, owners: &[&OwnerName]) -> Result<(), RequestFault> {
+    let detail = match requested {
+        None if owners.is_empty() => return Ok(()),
+        Some(owner) if owners.contains(&owner) => return Ok(()),
+        None => "this chain has owners, and other members' nodes must not get your read token; add ?owner=NAME to the URL".to_owned(),
+        Some(owner) => format!("this chain has no owner {owner}; `axolotl status` lists the owners"),
+    };
+    Err(RequestFault::BadQuery { detail })
+}
 
 /// One node, in the form that `http_sd_configs` reads.
 #[derive(Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -47,17 +74,45 @@ fn scrape_target(node: &NodeStatus) -> Option<ScrapeTarget> {
 /// Nodes whose metrics can be read, for Prometheus' `http_sd_configs`
 #[utoipa::path(
     get, path = "/metrics/targets", tag = "probes",
+    params(("owner" = Option<String>, Query, description = "the owner whose nodes are listed; required on a chain with owners")),
     responses(
         (status = 200, body = Vec<ScrapeTarget>),
+        (status = 422, body = Problem, description = "the owner is missing or unknown"),
         (status = 401, body = Problem, description = "a read token is needed"),
     )
 )]
 pub(super) async fn targets(
     State(api): State<ApiState>,
     _reader: ReadCall,
+    query: Result<Query<TargetsQuery>, QueryRejection>,
 ) -> Result<Json<Vec<ScrapeTarget>>, ApiError> {
+    let Query(TargetsQuery { owner }) = query.map_err(|rejection| RequestFault::BadQuery {
+        detail: rejection.body_text(),
+    })?;
     let status = api.registry.status().await?;
-    Ok(Json(
-        status.nodes.values().filter_map(scrape_target).collect(),
-    ))
+
+    // Until the genesis is formed, the status does not say whether the chain has owners.
+    if status.genesis_hash.is_none() {
+        return Ok(Json(Vec::new()));
+    }
+    let owners = Vec::from_iter(status.owners.iter().map(|owner| &owner.name));
+    check_owner(owner.as_ref(), &owners)?;
+
+    let own_nodes = status.nodes.values().filter(|node| node.owner == owner);
+    Ok(Json(own_nodes.filter_map(scrape_target).collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn on_a_chain_with_owners_a_scrape_list_must_name_one_of_them() {
+        let [acme, birch] = ["acme", "birch"].map(|name| name.parse::<OwnerName>().unwrap());
+
+        assert!(check_owner(None, &[]).is_ok());
+        assert!(check_owner(Some(&acme), &[&acme, &birch]).is_ok());
+        assert!(check_owner(None, &[&acme, &birch]).is_err());
+        assert!(check_owner(Some(&acme), &[&birch]).is_err());
+    }
 }
