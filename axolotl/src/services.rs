@@ -108,8 +108,22 @@ fn start<S: Service>(
     report(&findings, Vec::new())?;
 
     let help = format!("axolotl {name} --help");
-    let other_faults = [line.unknown_flag_messages, node_setting_faults].concat();
-    let mut faults = match S::read(&values, sources) {
+    let config = S::read(&values, sources);
+
+    // Whoever can write a file with credentials decides who is admitted.
+    let (writable_files, readable_files): (Vec<_>, Vec<_>) = config
+        .iter()
+        .flat_map(|config| S::exposed_files(config, &values))
+        .partition(|file| file.is_writable_by_others);
+    let writable_files = writable_files.iter().map(ToString::to_string).collect();
+
+    let other_faults = [
+        line.unknown_flag_messages,
+        node_setting_faults,
+        writable_files,
+    ]
+    .concat();
+    let mut faults = match config {
         Ok(config) if other_faults.is_empty() => {
             let variable_names = settings::environment()
                 .into_keys()
@@ -120,8 +134,7 @@ fn start<S: Service>(
                 &help,
                 |name| sources.catalogue.has(S::ROLE, name),
             );
-            let exposed_files = S::exposed_files(&config, &values);
-            let exposed_files = exposed_files.iter().map(ToString::to_string).collect();
+            let exposed_files = readable_files.iter().map(ToString::to_string).collect();
             let warnings = [S::warnings(&config), exposed_files, unused_variables].concat();
 
             // Free the settings first, because `run` returns only when the service stops.

@@ -79,6 +79,19 @@ pub fn create_private_dir(dir: &Path) -> Result<(), FileError> {
     sync_parent_dir(dir)
 }
 
+/// Creates or truncates a file, and opens it for writing. A new file is for this user only.
+///
+/// # Errors
+/// When the file cannot be opened.
+pub fn create_private_file(path: &Path) -> io::Result<File> {
+    OpenOptions::new()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(PRIVATE_FILE_MODE)
+        .open(path)
+}
+
 /// Syncs the directory that contains `path`.
 fn sync_parent_dir(path: &Path) -> Result<(), FileError> {
     match path.parent() {
@@ -117,13 +130,7 @@ fn replace(
     let mut temporary_name = path.file_name().unwrap_or_default().to_owned();
     temporary_name.push(".tmp");
     let temporary = path.with_file_name(temporary_name);
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(PRIVATE_FILE_MODE)
-        .open(&temporary)
-        .at("create", &temporary)?;
+    let mut file = create_private_file(&temporary).at("create", &temporary)?;
 
     if let Ok(old) = fs::metadata(path) {
         // Keep the file's owner, so that a service can still read a key that an administrator has

@@ -6,10 +6,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use axolotl_userfile::modes::{is_mounted_by_platform, is_writable_by_others};
+
 use crate::sources::Values;
 
 const OTHERS_READ: u32 = 0o004;
-const OTHERS_WRITE: u32 = 0o002;
 
 /// The suffixes of the settings that name a file with credentials. A new setting with one of these
 /// suffixes is checked automatically.
@@ -22,8 +23,6 @@ const CREDENTIAL_SUFFIXES: [&str; 5] = [
 ];
 /// Anybody may read a public key file, but a user who can write it decides who is admitted.
 const PUBLIC_KEY_SUFFIX: &str = "_PUBLIC_KEY_FILE";
-/// Where Docker and systemd mount secrets.
-const PLATFORM_DIRECTORIES: [&str; 2] = ["/run/secrets", "/run/credentials"];
 
 /// A file with credentials whose mode is too permissive.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,7 +40,7 @@ impl ExposedCredentialFile {
         let metadata = fs::metadata(path).ok().filter(fs::Metadata::is_file)?;
         let mode = metadata.permissions().mode();
 
-        let is_writable = mode & OTHERS_WRITE != 0;
+        let is_writable = is_writable_by_others(path);
         let reveals_secret = mode & OTHERS_READ != 0
             && !setting.ends_with(PUBLIC_KEY_SUFFIX)
             && !is_mounted_by_platform(path);
@@ -65,16 +64,6 @@ impl ExposedCredentialFile {
             .filter(move |(name, _)| names_credentials(name))
             .filter_map(|(name, value)| Self::find(name, Path::new(&value.text)))
     }
-}
-
-/// Returns whether a container or service manager has mounted the file for this process alone.
-fn is_mounted_by_platform(path: &Path) -> bool {
-    // The kubelet links each file of a Secret through `..data`.
-    let is_in_secret_volume = fs::read_link(path).is_ok_and(|target| target.starts_with("..data"));
-    is_in_secret_volume
-        || PLATFORM_DIRECTORIES
-            .iter()
-            .any(|directory| path.starts_with(directory))
 }
 
 impl fmt::Display for ExposedCredentialFile {
@@ -103,8 +92,7 @@ mod tests {
     use crate::sources::{SettingSource, SettingValue};
 
     #[test]
-    fn a_secret_file_is_flagged_if_world_writable_or_if_world_readable_and_not_a_kubernetes_mount()
-    {
+    fn a_secret_file_that_others_can_read_or_write_is_flagged_unless_a_platform_mounts_it() {
         let dir = tempfile::tempdir().unwrap();
         let (file, mounted) = (dir.path().join("..data/token"), dir.path().join("token"));
         fs::create_dir(dir.path().join("..data")).unwrap();
@@ -120,7 +108,7 @@ mod tests {
             ("RPC_JWT_PUBLIC_KEY_FILE", &file, 0o644, None),
             ("RPC_JWT_PUBLIC_KEY_FILE", &file, 0o646, Some(true)),
             ("RPC_TOKEN_FILE", &mounted, 0o644, None),
-            ("RPC_TOKEN_FILE", &mounted, 0o666, Some(true)),
+            ("RPC_TOKEN_FILE", &mounted, 0o666, None),
             ("RPC_TOKEN_FILE", &PathBuf::from("/dev/null"), 0o600, None),
         ] {
             fs::set_permissions(&file, fs::Permissions::from_mode(mode)).unwrap();

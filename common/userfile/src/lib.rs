@@ -4,6 +4,7 @@
 //! mark, PowerShell's `>` writes UTF-16, and Windows ends lines with CRLF. Such a file is read like
 //! plain UTF-8 with LF line endings.
 
+pub mod modes;
 pub mod time;
 pub mod value;
 

@@ -1,7 +1,6 @@
 //! Downloads the genesis from an upstream. Nothing is stored before it has the expected hash.
 
 use std::{
-    fs::File,
     io::{self, Write},
     path::Path,
     time::Duration,
@@ -165,7 +164,7 @@ async fn download_document(
     max_bytes: u64,
     min_speed: Option<MinSpeed>,
 ) -> Result<GenesisHead, GenesisFetchError> {
-    let mut file = File::create(path)?;
+    let mut file = axolotl_files::create_private_file(path)?;
     let mut offset = 0;
     loop {
         let part: Option<GenesisPart> =

@@ -94,7 +94,8 @@ impl RegistryLink {
         };
 
         let mut response = self.client.open("/genesis").await?;
-        let mut file = File::create(path).await.map_err(file_error)?;
+        let mut file =
+            File::from_std(axolotl_files::create_private_file(path).map_err(file_error)?);
 
         let mut remaining_allowed_bytes = MAX_DOCUMENT_BYTES;
         loop {

@@ -237,7 +237,7 @@ pub fn set_aside_unused(data_dir: &Path, authority: PublicKey) -> anyhow::Result
 
     let unused_dir = data_dir.join(format!("unused-{}", start.id));
     let name = || unused_dir.display().to_string();
-    fs::create_dir_all(&unused_dir).with_context(name)?;
+    axolotl_files::create_private_dir(&unused_dir)?;
 
     let key_file = data_dir.join("authority_key");
     if stored.authority_key != Some(authority) && key_file.exists() {

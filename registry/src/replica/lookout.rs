@@ -158,7 +158,9 @@ impl HaltLookout {
                     known_nodes = listed_nodes;
                     let json = serde_json::to_vec(&known_nodes)
                         .expect("strings and numbers are always JSON");
-                    if let Err(error) = fs::write(&self.node_cache_file, json).await {
+                    let written = axolotl_files::create_private_file(&self.node_cache_file)
+                        .and_then(|mut file| std::io::Write::write_all(&mut file, &json));
+                    if let Err(error) = written {
                         tracing::warn!(%error, "cannot write {}", self.node_cache_file.display());
                     }
                 }

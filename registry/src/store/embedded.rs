@@ -64,6 +64,9 @@ impl EmbeddedBackend {
         durability::discard_unfinished_snapshots(dir).map_err(io_error)?;
         durability::sync_existing(dir).map_err(|error| db_error(error.into()))?;
 
+        // sled's own files follow the umask, and they hold the genesis and the audit trail.
+        axolotl_files::create_private_dir(dir).map_err(|error| io_error(error.source))?;
+
         let db = sled::Config::new()
             .path(dir)
             .cache_capacity(CACHE_BYTES)

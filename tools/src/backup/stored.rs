@@ -2,7 +2,7 @@
 //! backups.
 
 use std::{
-    fs::{self, File},
+    fs,
     io::IsTerminal,
     ops::RangeInclusive,
     path::{Path, PathBuf},
@@ -231,7 +231,7 @@ impl ListedArchive {
     /// Writes the archive's genesis to a file, and returns the chain's specification.
     pub(crate) fn write_genesis(&self, path: &Path) -> anyhow::Result<Arc<ChainSpec>> {
         self.archive
-            .copy_genesis(&mut File::create(path).at("create", path)?)?
+            .copy_genesis(&mut axolotl_files::create_private_file(path).at("create", path)?)?
             .at("write", path)?;
 
         let (_, spec) = genesis_of(path)?;

@@ -30,7 +30,10 @@ impl ScratchDir {
             let _ = remove_if_orphaned(&entry);
         }
 
-        let dir = tempfile::Builder::new().prefix(PREFIX).tempdir_in(parent)?;
+        let dir = tempfile::Builder::new()
+            .prefix(PREFIX)
+            .permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700))
+            .tempdir_in(parent)?;
         let lock = File::open(&dir)?;
         lock.lock()?;
         Ok(Self { dir, _lock: lock })

@@ -2,7 +2,7 @@
 //! that survives in the backup or on a disk.
 
 use std::{
-    fs::{self, File},
+    fs,
     path::{Path, PathBuf},
 };
 
@@ -287,7 +287,7 @@ pub(super) fn unpack(restore: &PlannedRestore<'_>, directory: &Path) -> anyhow::
     let chain = inputs.assemble(restore, &restore.work_dir.join("chain"), &sources, oldest)?;
 
     let snapshot = files.join(CHAIN);
-    let mut file = File::create_new(&snapshot).at("create", &snapshot)?;
+    let mut file = axolotl_files::create_private_file(&snapshot).at("create", &snapshot)?;
     chain.snapshots().stream(&mut file, true)?;
     file.sync_all().at("sync", &snapshot)?;
     copy_text(&inputs.genesis_file, &files.join(GENESIS))?;

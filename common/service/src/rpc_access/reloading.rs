@@ -24,10 +24,15 @@ pub(super) fn read(path: &Path) -> io::Result<String> {
 }
 
 /// Reads a regular file, and refuses anything else. Opening a pipe would block forever, and leave
-/// the previous credentials in force.
+/// the previous credentials in force. Also refuses a file to which every user could add a token.
 pub(super) fn read_regular(path: &Path) -> io::Result<String> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("not a regular file"));
+    }
+    if user_file::modes::is_writable_by_others(path) {
+        return Err(io::Error::other(
+            "every user of this machine can write it; run `chmod o=` on it, and check its content",
+        ));
     }
     read(path)
 }
@@ -62,4 +67,23 @@ async fn read_again(path: PathBuf) -> io::Result<String> {
     spawn_blocking(move || read_regular(&path))
         .await
         .map_err(io::Error::other)?
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_file_that_every_user_can_write_is_not_reloaded() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("token");
+        fs::write(&path, "secret").unwrap();
+
+        for (mode, is_read) in [(0o660, true), (0o666, false)] {
+            fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
+            assert_eq!(read_again(path.clone()).await.is_ok(), is_read);
+        }
+    }
 }

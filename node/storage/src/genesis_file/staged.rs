@@ -2,7 +2,6 @@
 //! the genesis.
 
 use std::{
-    fs::File,
     io::{BufWriter, Write},
     path::Path,
 };
@@ -25,7 +24,9 @@ pub fn stage(path: &Path, directory: &Path, now: u64) -> Result<TemplateFile, Ge
         // The record describes the text, so it is removed first and written last.
         remove_if_exists(&record_path)?;
 
-        let mut out = BufWriter::new(File::create(&text_path).at("create", &text_path)?);
+        let mut out = BufWriter::new(
+            axolotl_files::create_private_file(&text_path).at("create", &text_path)?,
+        );
         let mut write = |part: &[u8]| out.write_all(part).at("write", &text_path);
         let (file, staged) = template::read(path, directory, now, &mut write)?;
         out.flush().at("write", &text_path)?;

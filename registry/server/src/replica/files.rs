@@ -120,8 +120,8 @@ async fn download(
 ) -> anyhow::Result<PathBuf> {
     let mut response = get(replica, http, from.join("genesis")?).await?;
     let part = replica.config.data_dir.join("genesis.part");
-    let mut file = fs::File::create(&part)
-        .await
+    let mut file = axolotl_files::create_private_file(&part)
+        .map(fs::File::from_std)
         .with_context(|| part.display().to_string())?;
 
     while let Some(chunk) = timeout(READ_TIMEOUT, response.chunk()).await?? {
