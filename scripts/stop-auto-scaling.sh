@@ -6,13 +6,14 @@ set -euo pipefail
 
 usage() {
     cat <<'TEXT'
-Usage: ./scripts/stop-auto-scaling.sh [--local|--docker] [--wipe]
+Usage: ./scripts/stop-auto-scaling.sh [--local|--docker] [--wipe [--yes]]
 
 Stops local processes and containers alike; containers are removed.
 
   --local   only processes, by `axolotl down` (so too when AXOLOTL_HOME names a chain of processes)
   --docker  only containers
   --wipe    remove the chain too: keys, blocks, logs, tokens, volumes; refused while anything uses them
+  --yes     with --wipe: do not ask, although it is no development chain
 
 Environment: AXOLOTL_HOME, REGISTRY_PORT as for ./scripts/start-auto-scaling.sh
 TEXT
@@ -24,7 +25,7 @@ while (($#)); do
     case $1 in
     --local) mode=local ;;
     --docker) mode=docker ;;
-    --wipe) options+=(--wipe) ;;
+    --wipe | --yes) options+=("$1") ;;
     -h | --help)
         usage
         exit 0

@@ -135,6 +135,7 @@ pub fn sample(setting: &Setting, secrets: &Secrets) -> anyhow::Result<Option<Str
         _ if name.ends_with("_FILE") => secrets.path("token"),
         "ADDRESS_INDEX" | "SERVE_FOLLOWERS" => "true".to_owned(),
         "STATE_HISTORY" => "30m".to_owned(),
+        "WITHOUT" => "backup".to_owned(),
         "BACKUP_MAX_AGE" => "off".to_owned(),
         "GATEWAY_STOP_DELAY" => "1s".to_owned(),
         "HTTPS_PROXY" | "OUTBOUND_PROXY" => "http://127.0.0.1:1".to_owned(),

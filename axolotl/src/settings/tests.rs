@@ -197,6 +197,35 @@ fn an_empty_variable_counts_as_unset_but_is_refused_if_the_setting_has_a_default
 }
 
 #[test]
+fn a_security_setting_is_protective_unless_its_absence_only_closes_something() {
+    const ONLY_CLOSES: [&str; 10] = [
+        "APPROVED_KEYS",
+        "AUTHORITY_COMMAND",
+        "AUTHORITY_KEY_FILE",
+        "AUTHORITY_PUBLIC_KEY",
+        "BACKUP_CREDENTIALS_FILE",
+        "FOLLOW_CA_FILE",
+        "FOLLOW_TOKEN_FILE",
+        "REGISTRATION",
+        "TLS_BIND_ADDR",
+        "TLS_PORT",
+    ];
+    for (_, name, argument) in every_setting() {
+        if argument
+            .get::<axolotl_settings::marks::SecurityMark>()
+            .is_some()
+        {
+            let is_protective = axolotl_settings::without::is_protective(&name);
+            assert_ne!(
+                is_protective,
+                ONLY_CLOSES.contains(&name.as_str()),
+                "{name}"
+            );
+        }
+    }
+}
+
+#[test]
 fn tilde_and_variables_are_expanded_only_in_path_settings() {
     for (role, name, argument) in every_setting() {
         let is_path = has_type::<std::path::PathBuf>(&argument) || name == "BACKUP_URL";

@@ -16,6 +16,7 @@ use crate::{
     node_env,
     path::{is_directory_for_url, is_pipe},
     sources::{SettingSource, SettingSources, SettingValue, Values, unknown},
+    without::is_protective,
 };
 
 /// The settings that each make a gateway ask its clients for a credential.
@@ -247,13 +248,13 @@ impl SettingsPlan {
         self.of(role).get(name).map(|value| value.text.as_str())
     }
 
-    /// Returns the names of the security settings that were given and reach a role.
-    pub fn security_setting_names(&self) -> BTreeSet<&str> {
+    /// Returns the names of the security and protective settings that were given and reach a role.
+    pub fn protective_setting_names(&self) -> BTreeSet<&str> {
         self.values_by_role
             .values()
             .flatten()
             .filter(|(name, value)| {
-                self.catalogue.has_mark::<SecurityMark>(name)
+                (self.catalogue.has_mark::<SecurityMark>(name) || is_protective(name))
                     && !matches!(value.source, SettingSource::Implied(_))
             })
             .map(|(name, _)| name.as_str())

@@ -24,6 +24,7 @@ use crate::{
     node_env,
     path::is_directory_for_url,
     sources::{SettingSource, SettingValue, Values},
+    without::WITHOUT,
 };
 
 /// The launcher's file in the registry's data directory or settings volume. Relative paths in the
@@ -64,12 +65,49 @@ impl fmt::Debug for SavedSetting {
 
 /// The given settings of every role, and the files that they name.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "SavedSettingsJson", into = "SavedSettingsJson")]
 pub struct SavedSettings {
     settings: Vec<SavedSetting>,
     /// Content in hex, by path. A file that could not be read has no entry.
-    #[serde(rename = "files")]
     hex_content_by_path: BTreeMap<String, String>,
     is_complete: bool,
+}
+
+/// [`SavedSettings`] as they are stored.
+#[derive(Serialize, Deserialize)]
+struct SavedSettingsJson {
+    settings: Vec<SavedSetting>,
+    /// `WITHOUT` is kept where 0.7 does not look. That release would restore it as a key of a
+    /// settings file, and then refuse the file.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    without: Vec<SavedSetting>,
+    files: BTreeMap<String, String>,
+    is_complete: bool,
+}
+
+impl From<SavedSettings> for SavedSettingsJson {
+    fn from(saved: SavedSettings) -> Self {
+        let (without, settings) = saved
+            .settings
+            .into_iter()
+            .partition(|setting| setting.name == WITHOUT);
+        Self {
+            settings,
+            without,
+            files: saved.hex_content_by_path,
+            is_complete: saved.is_complete,
+        }
+    }
+}
+
+impl From<SavedSettingsJson> for SavedSettings {
+    fn from(stored: SavedSettingsJson) -> Self {
+        Self {
+            settings: [stored.settings, stored.without].concat(),
+            hex_content_by_path: stored.files,
+            is_complete: stored.is_complete,
+        }
+    }
 }
 
 impl fmt::Debug for SavedSettings {

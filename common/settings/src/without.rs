@@ -8,6 +8,8 @@ use clap::Args;
 
 /// The name of the setting.
 pub const WITHOUT: &str = "WITHOUT";
+/// The file that names the protective settings of a chain's last start, one on each line.
+pub const PROTECTION_FILE: &str = "config.protection";
 
 /// The settings that a chain must not lose unnoticed, each with the wider entry that covers it.
 /// A setting whose absence only closes something, such as `TLS_PORT`, is not among them.

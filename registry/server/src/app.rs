@@ -2,6 +2,7 @@
 
 mod access_tokens;
 mod listeners;
+mod protection;
 mod runtimes;
 
 use std::{net::SocketAddr, os::unix::fs::DirBuilderExt, path::Path, sync::Arc};
@@ -134,11 +135,20 @@ impl App {
             .settings_origin
             .remove_stale(&config.data_dir);
 
+        // A damaged record must not keep the registry from healing the chain.
+        let has_chain = store.genesis()?.is_some();
+        let lost_protective_settings = protection::track(&config, has_chain)
+            .inspect_err(|error| {
+                tracing::warn!("cannot compare the settings with the last start's: {error:#}")
+            })
+            .unwrap_or_default();
+
         let join_token_file = config.data_dir.join("join_token");
         let setup = RegistrySetup {
             core_settings: CoreSettings {
                 rules: ClusterRules {
                     genesis_template_differences: differences,
+                    lost_protective_settings,
                     ..config.cluster_rules.clone()
                 },
                 genesis_template: template,

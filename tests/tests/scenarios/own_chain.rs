@@ -7,6 +7,7 @@ mod fees;
 mod foreign_genesis;
 mod import;
 mod params;
+mod protection;
 mod restore;
 mod routine;
 mod settings;
@@ -243,7 +244,7 @@ async fn a_chain_with_fees_also_works_for_development() -> anyhow::Result<()> {
         (&*first, &*second) == ("42\n", "43\n"),
         "the contract says {first:?}, then {second:?}"
     );
-    machine.run(&["down", "--wipe"]).await?;
+    machine.run(&["down", "--wipe", "--yes"]).await?;
     machine.cluster.finish().await
 }
 
@@ -329,7 +330,7 @@ async fn an_interrupt_stops_everything_and_a_crash_is_recovered_from() -> anyhow
         let ended = ended.context("it does not end")??;
         ensure!(ended.success(), "it ended with {ended}");
         ensure!(machine.left().is_empty(), "left: {:?}", machine.left());
-        machine.run(&["down", "--wipe"]).await?;
+        machine.run(&["down", "--wipe", "--yes"]).await?;
     }
     ensure!(!machine.home.exists(), "the wipe left something");
 
@@ -439,7 +440,7 @@ mod system {
         let (_, client) = machine.up(&[]).await?;
         ensure!(client.block(1).await? == block, "it is another chain");
         checks::goes_on(&client, 1).await?;
-        machine.run(&["down", "--wipe"]).await?;
+        machine.run(&["down", "--wipe", "--yes"]).await?;
         ensure!(
             !machine.home.exists() && machine.left().is_empty(),
             "something is left"

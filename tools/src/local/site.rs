@@ -6,6 +6,7 @@
 use std::{
     ffi::OsStr,
     fs,
+    io::ErrorKind,
     os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
 };
@@ -13,15 +14,19 @@ use std::{
 use anyhow::Context;
 use axolotl_client::output;
 use axolotl_files::{remove_if_exists, write_atomic};
-use axolotl_settings::{Launcher, Role, SettingSources, SettingsFile, SettingsPlan};
+use axolotl_settings::{
+    Launcher, Role, SettingSources, SettingsFile, SettingsPlan,
+    marks::SecurityMark,
+    without::{PROTECTION_FILE, WITHOUT, Without},
+};
 use clap::Args;
 
 use super::{docker::network, home::ChainHome};
 use crate::settings::{ProcessSettings, entries};
 
 /// The files that hold, in this order: the path of the settings file, a copy of that file, and the
-/// names of the last start's security settings.
-pub(crate) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", "config.protection"];
+/// names of the last start's protective settings.
+pub(crate) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", PROTECTION_FILE];
 /// File with the network and ports of a chain of containers.
 pub(crate) const PORTS: &str = "ports";
 
@@ -155,39 +160,51 @@ impl SiteArgs {
         Ok(write_atomic(&path_file, file.path.as_os_str().as_bytes())?)
     }
 
-    /// Records the names of this start's security settings, and warns of any that only the last
-    /// start had. Such a setting is easily lost, because environment variables are not remembered.
-    pub(crate) fn track_protection(&self, plan: &SettingsPlan) -> anyhow::Result<()> {
-        let directory = self.directory()?;
-        let [.., file] = REMEMBERED.map(|name| directory.join(name));
-        let previous_names = fs::read_to_string(&file).unwrap_or_default();
-        let current_names = plan.security_setting_names();
+    /// Returns the protective settings that the last start had, and that the plan neither has nor
+    /// waives. Such a setting is easily lost, because environment variables are not remembered.
+    pub(crate) fn lost_protection(&self, plan: &SettingsPlan) -> anyhow::Result<Vec<&'static str>> {
+        let without = Without::from_text(plan.text(Role::Registry, WITHOUT).unwrap_or_default());
+        Ok(without.lost(
+            self.recorded_protection()?.lines(),
+            &plan.protective_setting_names(),
+        ))
+    }
 
-        for name in previous_names
-            .lines()
-            .filter(|name| !current_names.contains(name))
-        {
-            output::note(&format!(
-                "warning: the last start had {name}, and this one does not; to keep it, put it in a file for --config"
-            ));
-        }
+    /// Records the names of this start's protective settings, and those that it still `owes`.
+    pub(crate) fn record_protection(
+        &self,
+        plan: &SettingsPlan,
+        owes: &[&'static str],
+    ) -> anyhow::Result<()> {
+        let file = self.directory()?.join(PROTECTION_FILE);
+        let mut names = plan.protective_setting_names();
+        names.extend(owes.iter().copied());
 
-        if current_names.is_empty() {
+        if names.is_empty() {
             remove_if_exists(&file)?;
             return Ok(());
         }
         Ok(write_atomic(
             &file,
-            Vec::from_iter(current_names).join("\n").as_bytes(),
+            Vec::from_iter(names).join("\n").as_bytes(),
         )?)
+    }
+
+    fn recorded_protection(&self) -> anyhow::Result<String> {
+        let file = self.directory()?.join(PROTECTION_FILE);
+        match fs::read_to_string(&file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
+            read => read.with_context(|| file.display().to_string()),
+        }
     }
 
     /// Returns whether `up` has started the chain here, and the last start had no security setting.
     pub(crate) fn was_open(&self, sources: &SettingSources) -> bool {
+        let is_security = |name: &str| sources.catalogue.has_mark::<SecurityMark>(name);
         self.ports(sources).is_some()
             && self
-                .directory()
-                .is_ok_and(|directory| !directory.join(REMEMBERED[2]).exists())
+                .recorded_protection()
+                .is_ok_and(|names| !names.lines().any(is_security))
     }
 
     /// Distributes the settings to the roles.

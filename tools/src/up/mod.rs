@@ -9,6 +9,7 @@ mod advice;
 mod chain;
 pub(crate) mod check;
 pub(crate) mod docker;
+mod existing;
 pub(crate) mod keys;
 mod liveness;
 mod prune;
@@ -39,8 +40,8 @@ use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::docker::images::{BuildImagesArgs, run as build_images};
-use self::start::StartedProcessChain;
 pub(crate) use self::startup::{RestoreStartOverrides, StartupOptions};
+use self::{existing::ExistingChain, start::StartedProcessChain};
 use crate::{
     local::{
         Environment, SiteArgs,
@@ -171,9 +172,12 @@ pub struct DownArgs {
     /// Where the chain runs.
     #[command(flatten)]
     pub site: SiteArgs,
-    /// Also delete the chain's keys, blocks, logs and tokens. Refused while they are in use.
+    /// Also delete the chain's keys, blocks, logs and tokens. Asks first, unless it is a development chain.
     #[arg(long)]
     wipe: bool,
+    /// With --wipe: do not ask.
+    #[arg(id = "yes", long = "yes", short = 'y')]
+    is_confirmed: bool,
 }
 
 /// Arguments of `axolotl prune`.
@@ -246,9 +250,10 @@ pub(crate) async fn launch(
     let Some(started) = outcome.transpose()? else {
         // A signal interrupted the start.
         if home.description().is_some_and(|saved| saved.detached) {
-            output::note(
-                "Interrupted. Services already started keep running; `axolotl down` stops them.",
-            );
+            output::note(&format!(
+                "Interrupted. Services already started keep running; `{}` stops them.",
+                args.command("down")
+            ));
         } else {
             stop_quietly(&home, &args).await?;
         }
@@ -260,9 +265,10 @@ pub(crate) async fn launch(
         .print(&args, &format!("Data, logs  {}", home.path().display()))?;
     if started.description.detached {
         if !args.is_detached {
-            output::note(
-                "This chain was started with --detach and keeps running; `axolotl down` stops it.",
-            );
+            output::note(&format!(
+                "This chain was started with --detach and keeps running; `{}` stops it.",
+                args.command("down")
+            ));
         }
         return Ok(ExitCode::SUCCESS);
     }
@@ -336,11 +342,22 @@ pub async fn supervise(args: SuperviseArgs) -> anyhow::Result<ExitCode> {
 /// When something uses its home that cannot be stopped from here.
 pub async fn down(args: DownArgs, settings: ProcessSettings) -> anyhow::Result<ExitCode> {
     if args.site.docker {
-        docker::stop::run(&args.site, &settings.sources, args.wipe).await?;
+        docker::stop::run(&args.site, &settings.sources, args.wipe, args.is_confirmed).await?;
     } else {
         let home = args.site.home()?;
         if args.site.home.is_none() {
             stop::check_default_home_is_intended(&home, &settings.sources, args.wipe)?;
+        }
+
+        // Ask before taking the lock, which tells an `up` in the foreground to stop. A home that is
+        // foreign or unreadable needs no question, because the wipe is refused.
+        let may_be_wiped = args.wipe && home.is_marked() && home.check_readable().is_ok();
+        if may_be_wiped
+            && !args.is_confirmed
+            && let Some(mut chain) = ExistingChain::real_in(&home).await
+        {
+            chain.read_height(&home).await;
+            chain.confirm_wipe(&home.quoted())?;
         }
         stop::down(&home, args.wipe).await?;
     }

@@ -298,8 +298,8 @@ fn timeout_text(
     }
 
     lines.push(format!(
-        "The processes keep running, and log to {}. Run `axolotl up` again to keep waiting, or `axolotl down` to stop them.",
-        home.path().display()
+        "The processes keep running, and log to {}. Run this command again to keep waiting, or `axolotl down --home {}` to stop them.",
+        home.path().display(), home.quoted()
     ));
     if let Some(halted) =
         status.filter(|status| status.chain_id.is_some() && !status.is_consensus_possible)

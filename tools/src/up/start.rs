@@ -10,6 +10,7 @@ use axolotl_settings::SettingSources;
 use super::{
     StartupOptions, advice,
     chain::ReadyChain,
+    existing::ExistingChain,
     ready,
     services::{self, ServiceProcesses},
     staging::StagingDir,
@@ -150,6 +151,12 @@ pub(super) async fn start(
         }
     }
 
+    if registry.is_none() || gateway.is_none() {
+        let lost = args.site.lost_protection(&args.role_settings)?;
+        let is_real = !lost.is_empty() && ExistingChain::real_in(home).await.is_some();
+        args.track_protection(&args.role_settings, &lost, is_real)?;
+    }
+
     // The checks have passed. Save what the services and later commands need.
     home.write_description(&description)?;
     let template_copy = home.join(FORMING_TEMPLATE);
@@ -160,9 +167,6 @@ pub(super) async fn start(
         copy_text(file, &template_copy)?;
     }
     args.site.remember(sources)?;
-    if registry.is_none() || gateway.is_none() {
-        args.site.track_protection(&args.role_settings)?;
-    }
 
     if registry.is_none() {
         let nodes = running

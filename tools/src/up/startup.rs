@@ -18,7 +18,7 @@ use axolotl_settings::{
 
 use super::{UpArgs, check::TEMPLATE, template};
 use crate::{
-    local::{Environment, SiteArgs},
+    local::{Environment, SiteArgs, home::quoted},
     settings::ProcessSettings,
 };
 
@@ -246,6 +246,52 @@ impl StartupOptions {
             }
         }
         Ok(())
+    }
+
+    /// Refuses to start a real chain that has `lost` protective settings, and otherwise records the
+    /// settings of this start.
+    pub(super) fn track_protection(
+        &self,
+        plan: &SettingsPlan,
+        lost: &[&'static str],
+        is_real: bool,
+    ) -> anyhow::Result<()> {
+        if !lost.is_empty() {
+            let loss = format!(
+                "the last start had {}, and this one does not. Set that again, best in a file for --config, which \
+                 is remembered. To do without it, add {} to --without or WITHOUT",
+                lost.join(", "),
+                lost.join(",")
+            );
+            // A restore must not wait for a choice, so the start after it is refused instead.
+            anyhow::ensure!(!is_real || self.is_restore, output::UsageError(loss));
+            output::note(&format!("warning: {loss}"));
+        }
+        let owed: &[&'static str] = if is_real { lost } else { &[] };
+        self.site.record_protection(plan, owed)
+    }
+
+    /// Returns `axolotl VERB` for this very chain, as the user can paste it into a shell.
+    pub(super) fn command(&self, verb: &str) -> String {
+        let quoted_path = |path: &Path| quoted(&path.to_string_lossy());
+        let mut words = Vec::new();
+        if self.site.docker {
+            for (role, name) in [
+                (settings::Role::Registry, "DOCKER_NETWORK"),
+                (settings::Role::Launcher, "AXOLOTL_PREFIX"),
+            ] {
+                let value = self.role_settings.text(role, name);
+                words.extend(value.map(|value| format!("{name}={}", quoted(value))));
+            }
+        }
+
+        words.push(format!("axolotl {verb}"));
+        words.extend(self.site.docker.then(|| "--docker".to_owned()));
+        let home = self.site.home().ok();
+        words.extend(home.map(|home| format!("--home {}", home.quoted())));
+        let compose_file = self.site.compose_file.as_deref();
+        words.extend(compose_file.map(|file| format!("--compose-file {}", quoted_path(file))));
+        words.join(" ")
     }
 
     /// Prints progress, unless `--silent` or `--json` was given.

@@ -13,7 +13,10 @@ use axolotl_ledger::{
     TemplateFile, findings_in,
     standard_contracts::{self, StandardContractSelection},
 };
-use axolotl_settings::{Role, SettingSources};
+use axolotl_settings::{
+    Role, SettingSources,
+    without::{WITHOUT, Waiver, Without},
+};
 use axolotl_storage::genesis_file::is_large;
 
 use super::{StartupOptions, docker};
@@ -115,7 +118,8 @@ pub(super) fn check(
     ensure!(
         !chain.is_some_and(|chain| standard_contracts::are_missing_in(chain.value(), contracts)),
         "the chain here was created without the standard contracts; omit --standard-contracts, or delete the chain with \
-         `axolotl down --wipe`"
+         `{}`",
+        args.command("down --wipe")
     );
 
     if let Some(file) = file {
@@ -124,6 +128,9 @@ pub(super) fn check(
         }
         let template = read_template(file)?;
         compare(file, &template, chain)?;
+        if chain.is_none() && !args.is_restore {
+            check_old_history(args, &template)?;
+        }
 
         if chain.is_some_and(|chain| template.template.has_fixed_fee_that_chain_lacks(chain)) {
             args.note(
@@ -133,16 +140,33 @@ pub(super) fn check(
         }
         let template = &template.template;
         if chain.is_some_and(|chain| template.has_development_mode_that_chain_lacks(chain)) {
-            args.note(
+            args.note(&format!(
                 "warning: the template's developmentMode has no effect on this chain, which was created without it; \
-                 `axolotl down --wipe` deletes the chain, and the next start creates a development chain",
-            );
+                 `{}` deletes the chain, and the next start creates a development chain",
+                args.command("down --wipe")
+            ));
         }
     }
 
     if let Some(chain) = chain {
         warn_of(&findings_in(chain.value()));
     }
+    Ok(())
+}
+
+/// Refuses to create a chain that continues another, unless the old blocks are served or given up.
+/// A chain that exists starts regardless: it then refuses the hashes that it does not know.
+fn check_old_history(args: &StartupOptions, template: &TemplateFile) -> anyhow::Result<()> {
+    let origin = template.provisional_spec.origin();
+    let setting = |name: &str| args.role_settings.text(Role::Gateway, name);
+    let without = Without::from_text(setting(WITHOUT).unwrap_or_default());
+
+    ensure!(
+        origin.is_zero() || setting("HISTORY_URL").is_some() || without.has(Waiver::OldHistory),
+        "this chain continues another at block {}, but nothing would serve the older blocks and receipts; set HISTORY_URL \
+         to their copy or to an old node, in a file for --config (docs/migration.md), or give them up with WITHOUT=old-history",
+        origin.height()
+    );
     Ok(())
 }
 
@@ -164,7 +188,8 @@ fn check_chain_id(
         ensure!(
             wanted.trim().parse() == Ok(existing),
             "the chain here has chain ID {existing}, not {wanted}; omit --chain-id, choose another --home, or delete \
-             the chain with `axolotl down --wipe`"
+             the chain with `{}`",
+            args.command("down --wipe")
         );
     }
     Ok(())

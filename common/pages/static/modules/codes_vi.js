@@ -30,6 +30,7 @@ export const codes = {
   check_network: "đủ validator đang chạy, nhưng chúng bị chia cắt hoặc quá tải; hãy chạy `axolotl doctor` trên từng máy",
   full_zone: "{validators} trên {n} validator nằm trong vùng {zone}, mà cần {quorum} để quyết định một khối: nếu vùng này hỏng, chuỗi đứng yên",
   alerts_undelivered: "webhook không nhận cảnh báo: {cause}; hãy kiểm tra bằng axolotl registry alerts test",
+  no_backup: "chuỗi chưa có bản sao lưu; hãy đặt BACKUP_URL hoặc chạy axolotl backup, hoặc thêm backup vào WITHOUT",
   backup_overdue: "không có bản sao lưu nào đủ mới; hãy chạy axolotl backup và kiểm tra lịch sao lưu", backup_failed: "lần sao lưu gần nhất thất bại: {cause}",
   backup_lagging: "sao lưu liên tục chưa theo kịp chuỗi hoặc đang gặp lỗi (trễ {lag_seconds} giây); hãy chạy axolotl status để xem nguyên nhân",
   signer_limited: "bộ ký từ chối thông điệp dài, nên có thể không ký được lần phục hồi; hãy chạy axolotl params set short-signatures=on",

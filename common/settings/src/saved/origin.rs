@@ -72,6 +72,11 @@ impl SettingsOrigin {
         })
     }
 
+    /// Returns whether `axolotl up` runs the registry of this data directory as a process.
+    pub fn is_from_up(&self, data_dir: &Path) -> bool {
+        self.launcher_plan_file == Some(data_dir.join(PLAN_FILE))
+    }
+
     /// Removes the plan file of an earlier `axolotl up`, which [`Self::of_stopped_registry`] would find, if
     /// this registry was started without a launcher. The caller must have locked the directory.
     pub fn remove_stale(&self, data_dir: &Path) {

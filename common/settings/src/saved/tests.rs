@@ -178,3 +178,21 @@ fn backup_url_is_expanded_to_an_absolute_path_if_it_is_a_directory_but_not_if_it
         }
     }
 }
+
+#[test]
+fn waivers_are_saved_apart_from_the_settings_that_older_releases_read() {
+    let catalogue = SettingsCatalogue::new(&[(Role::Registry, &command("RUNTIME WITHOUT"))]);
+    let variables = [("RUNTIME", "none"), ("WITHOUT", "tokens")];
+    let sources = SettingSources::new(
+        catalogue,
+        variables.map(|(name, value)| (name.into(), value.into())),
+    );
+    let saved = SavedSettings::new(&sources.catalogue, |role| sources.values_for(role));
+
+    let json: serde_json::Value = serde_json::from_slice(&saved.to_json()).unwrap();
+    assert!(!json["settings"].to_string().contains(WITHOUT), "{json}");
+
+    let read: SavedSettings = serde_json::from_value(json).unwrap();
+    assert_eq!(read.get(Role::Registry, WITHOUT).unwrap().value, "tokens");
+    assert_eq!(read, saved);
+}

@@ -33,11 +33,11 @@ impl Platform {
     pub(crate) fn wipe_advice(self) -> &'static str {
         match self {
             Self::Processes => {
-                "run `axolotl down --wipe` (in a checkout: `./scripts/stop-auto-scaling.sh --wipe`)"
+                "run `axolotl down --wipe --home DIR`, where DIR is the home of this chain"
             }
             // Plain Docker commands are given too, as `axolotl` does not run on macOS and Windows.
             Self::Docker => {
-                "run `axolotl down --docker --wipe`. With Docker alone: `docker compose stop registry`, `docker rm -f` and \
+                "run `axolotl down --docker --wipe` with this chain's DOCKER_NETWORK. With Docker alone: `docker compose stop registry`, `docker rm -f` and \
                  `docker volume rm` for all that has the label org.axolotl.network, then `docker compose down -v` \
                  (docs/install.md, \"Delete a chain\")"
             }

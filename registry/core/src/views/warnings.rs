@@ -42,9 +42,11 @@ impl WarningSources<'_> {
         all.extend(self.deployment_warnings());
         all.extend(self.disk_warnings());
         all.extend(self.release_warnings());
+        all.extend(self.credential_warning());
         all.extend(self.history_warnings());
         all.extend(self.backup_warnings());
         all.extend(self.archive_lag_warning());
+        all.extend(self.protection_warnings());
         all
     }
 
@@ -99,6 +101,12 @@ impl WarningSources<'_> {
         too_old.iter().chain(&drift).map(Notice::from).collect()
     }
 
+    fn credential_warning(&self) -> Option<Notice> {
+        let now = self.clock_readings.monotonic_now;
+        let warning = warnings::credential_warning(&self.cluster.kernel, now)?;
+        Some(Notice::from(&warning))
+    }
+
     fn history_warnings(&self) -> Vec<Notice> {
         notices(&history::warnings::warnings(
             self.cluster,
@@ -114,6 +122,21 @@ impl WarningSources<'_> {
                 .backups
                 .warnings(rules, self.clock_readings.wall_ms),
         )
+    }
+
+    /// Returns the protection that a real chain lacks. A development chain needs none.
+    fn protection_warnings(&self) -> Vec<Notice> {
+        let state = &self.cluster.kernel;
+        let chain = state.membership.chain();
+        if chain.is_none_or(|chain| chain.genesis_document.is_development()) {
+            return Vec::new();
+        }
+
+        let settings = state.rules.lost_protective_settings.clone();
+        let lost = (!settings.is_empty()).then_some(OperatorWarning::ProtectionLost { settings });
+        let no_backup = self.cluster.backups.absence_warning(state.rules.backups);
+        let lost = lost.iter().map(Notice::from);
+        lost.chain(no_backup.iter().map(Notice::from)).collect()
     }
 
     fn archive_lag_warning(&self) -> Option<Notice> {

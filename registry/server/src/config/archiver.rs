@@ -92,8 +92,20 @@ pub struct ArchiverArgs {
 
 impl ArchiverArgs {
     /// Returns the limits at which backups count as overdue or lagging. `given` is BACKUP_MAX_AGE.
-    pub(super) fn rules(&self, given: Option<BackupRules>, timer_divisor: u32) -> BackupRules {
-        let mut rules = given.unwrap_or(BackupRules::DEFAULT);
+    pub(super) fn rules(
+        &self,
+        given: Option<BackupRules>,
+        is_declined: bool,
+        timer_divisor: u32,
+    ) -> BackupRules {
+        // Once the operator has given up backups, the last one may grow old.
+        let default = if is_declined && self.backup_url.is_none() {
+            BackupRules::OFF
+        } else {
+            BackupRules::DEFAULT
+        };
+        let mut rules = given.unwrap_or(default);
+        rules.is_required = !is_declined;
         rules.is_continuous = self.backup_url.is_some();
         rules.max_continuous_backup_lag =
             (rules.max_continuous_backup_lag / timer_divisor).max(MIN_LAG_LIMIT);

@@ -26,7 +26,7 @@ pub struct OnlineBackupArgs {
     #[arg(long, env = "BACKUP_PASSWORD_FILE", value_name = "FILE")]
     #[arg(add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
     pub backup_password_file: Option<PathBuf>,
-    /// Warn when there is no backup younger than this; `off` never warns [default: 36h or 1.5 times BACKUP_EVERY, whichever
+    /// Warn when there is no backup younger than this; `off` accepts any age [default: 36h or 1.5 times BACKUP_EVERY, whichever
     /// is longer, once there is a backup].
     #[arg(long = "backup-max-age", env = "BACKUP_MAX_AGE", value_name = "TIME")]
     #[arg(value_parser = value::expecting("a time from 1s, such as 36h, or off", parse_max_age))]

@@ -50,7 +50,7 @@ async fn deploying_only_multicall3_leaves_the_create2_deployer_address_empty() -
         )
         .await?;
     machine.up(&["--standard-contracts=multicall3"]).await?;
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     machine.cluster.finish().await
 }
 
@@ -78,7 +78,7 @@ async fn indexers_understand_the_refusal_of_too_many_logs() -> anyhow::Result<()
         refusal.to_string(),
         "query returned more than 10000 results; block range too large (RPC_MAX_LOGS) (code -32005)"
     );
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     machine.cluster.finish().await
 }
 
@@ -194,6 +194,6 @@ async fn a_replacement_validator_has_the_txpool_and_revert_reasons_but_not_the_o
     }
     sender.finalise(&burst[0]).await?;
     sender.receipt(burst[burst.len() - 1].hash).await?;
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     machine.cluster.finish().await
 }

@@ -64,7 +64,7 @@ async fn a_chosen_chain_id_keeps_the_development_features() -> anyhow::Result<()
     machine
         .type_in("nodes kill node1 --no-wait --home chain")
         .await?;
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
 
     machine
         .type_in("genesis template --dev --chain-id 31337 --out dev.json")
@@ -83,7 +83,7 @@ async fn a_chosen_chain_id_keeps_the_development_features() -> anyhow::Result<()
     machine
         .type_in("nodes kill node1 --no-wait --home chain")
         .await?;
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     machine.cluster.finish().await
 }
 
@@ -169,7 +169,7 @@ mod system {
         follower.client().send_raw(&beyond_gap.raw).await?;
 
         follower.stop().await?;
-        machine.type_in("down --wipe").await?;
+        machine.type_in("down --wipe --yes").await?;
         machine.cluster.finish().await
     }
 
@@ -224,7 +224,9 @@ mod system {
         assert_eq!(urls.len(), 8 * 6);
 
         for home in &homes {
-            machine.run(&["down", "--wipe", "--home", home]).await?;
+            machine
+                .run(&["down", "--wipe", "--yes", "--home", home])
+                .await?;
         }
         machine.cluster.finish().await
     }

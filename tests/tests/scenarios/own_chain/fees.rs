@@ -116,7 +116,7 @@ async fn the_base_fee_of_a_new_chain_is_fixed_until_max_base_fee_multiple_is_rai
         refusal.to_string().contains("less than block base fee"),
         "{refusal}"
     );
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     machine.cluster.finish().await
 }
 
@@ -148,7 +148,7 @@ async fn commands_and_wallets_can_send_right_after_the_minimum_base_fee_is_raise
     )
     .await?;
     use_quotes(&app).await?;
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     machine.cluster.finish().await
 }
 
@@ -180,7 +180,7 @@ async fn the_suggested_tip_outbids_a_backlog() -> anyhow::Result<()> {
     let receipt = app.send(TxKind::Create, BURNS, MUCH_GAS).await?;
     assert_eq!(wei(&receipt["effectiveGasPrice"])?, GWEI + 6);
     ensure!(app.rpc.nonce(spammer.account.address()).await? < SPAM / 2);
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     machine.cluster.finish().await
 }
 
@@ -216,6 +216,6 @@ async fn an_estimate_holds_whether_or_not_the_timestamp_repeats() -> anyhow::Res
             .await?;
         ensure!(quantity(&estimate) > Some(21_000 + 22_100), "{estimate}");
     }
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     machine.cluster.finish().await
 }

@@ -83,7 +83,9 @@ async fn a_besu_chain_continues_with_its_rules_and_a_large_state() -> anyhow::Re
     }
     save(&machine, "state.json", &json!({ "accounts": accounts }))?;
     let report = machine
-        .type_in("genesis import besu.json --state state.json --out chain.json --json")
+        .type_in(
+            "genesis import besu.json --state state.json --restart-heights --out chain.json --json",
+        )
         .await?;
     ensure!(serde_json::from_str::<Value>(&report)?["client"] == "besu");
     ensure!(
@@ -326,7 +328,7 @@ async fn transactions_without_a_chain_id_are_reported_or_kept() -> anyhow::Resul
             let refusal = sent.err().context("it was accepted")?.to_string();
             ensure!(refusal.contains("only replay-protected"), "{refusal}");
         }
-        machine.type_in("down --wipe").await?;
+        machine.type_in("down --wipe --yes").await?;
     }
     machine.cluster.finish().await
 }
@@ -369,7 +371,7 @@ async fn import_over_https_trusts_the_source_node_only_when_ca_file_names_its_ca
     machine.variables = vec![("CA_FILE".into(), secrets.path("cert.pem"))];
     machine.type_in(&import).await?;
 
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     machine.cluster.finish().await
 }
 

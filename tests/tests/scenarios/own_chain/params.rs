@@ -374,7 +374,7 @@ mod system {
         let trace = json!([deployed["transactionHash"], { "tracer": "callTracer" }]);
         let trace = nodes[1].call("debug_traceTransaction", trace).await?;
         ensure!(trace["error"].is_null() && trace["gasUsed"] == deployed["gasUsed"]);
-        chain.machine.type_in("down --wipe").await?;
+        chain.machine.type_in("down --wipe --yes").await?;
         chain.machine.cluster.finish().await
     }
 }

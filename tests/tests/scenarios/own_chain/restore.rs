@@ -106,7 +106,7 @@ async fn a_chain_that_lost_all_disks_restarts_from_a_snapshot_and_replaces_a_sto
         .refuses(&unconfirmed, "a node with its data in")
         .await?;
     machine.refuses(&restart, "answers at height").await?;
-    machine.type_in("down --wipe --home chain").await?;
+    machine.type_in("down --wipe --yes --home chain").await?;
     machine.refuses(&unconfirmed, "--accept-data-loss").await?;
     machine.type_in("authority new-key other.key").await?;
     machine
@@ -136,7 +136,7 @@ async fn a_chain_that_lost_all_disks_restarts_from_a_snapshot_and_replaces_a_sto
     ensure!(voters(&machine, 4, None).await? == healed);
     kept.push(load::transact(&client, 0, START).await?);
     checks::all_present(&[client], &kept).await?;
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     ensure!(!machine.home.exists(), "the wipe left something");
     machine.cluster.finish().await
 }
@@ -172,7 +172,7 @@ async fn restore_restarts_a_chain_from_a_snapshot_file_with_new_validator_keys()
     let lost = load::transact(&client, 1, START).await?;
     machine.home.set_file_name("new");
     machine.refuses(restore, "a node with its data in").await?;
-    machine.type_in("down --wipe --home chain").await?;
+    machine.type_in("down --wipe --yes --home chain").await?;
     machine.type_in("authority new-key other.key").await?;
     for (right, wrong, refusal) in [
         (" --genesis genesis.json", "", "--genesis"),

@@ -74,7 +74,7 @@ async fn a_formed_chain_needs_no_genesis_file_and_survives_a_hang_up() -> anyhow
 
     machine.type_in("down").await?;
     ensure!(machine.up(&up).await?.1.chain_id().await? == 4242);
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     ensure!(!machine.home.exists());
     Ok(())
 }
@@ -108,7 +108,7 @@ async fn a_large_genesis_from_a_pipe_starts_a_chain_whose_standby_has_the_state_
             .await?
             .is_zero()
     );
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     ensure!(!machine.home.exists());
     Ok(())
 }

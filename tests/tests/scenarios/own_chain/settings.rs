@@ -181,7 +181,7 @@ async fn tls_and_token_settings_apply_to_a_replacement_node_and_after_a_restart_
     .await?;
     // Commands find the chain's token and CA by themselves.
     machine.type_in("block").await?;
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     ensure!(
         !machine.home.exists(),
         "the wipe left the remembered settings"

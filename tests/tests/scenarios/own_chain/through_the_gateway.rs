@@ -99,7 +99,7 @@ impl Chain {
     }
 
     async fn finish(self) -> anyhow::Result<()> {
-        self.machine.run(&["down", "--wipe"]).await?;
+        self.machine.run(&["down", "--wipe", "--yes"]).await?;
         self.machine.cluster.finish().await
     }
 }

@@ -155,7 +155,7 @@ async fn named_tokens_are_limited_counted_and_revoked_without_a_restart() -> any
     // The gateway must send the new secret too.
     fs::write(&file, NEXT)?;
     until_status(&http, &urls, NEXT, 200).await?;
-    machine.type_in("down --wipe").await.map(drop)
+    machine.type_in("down --wipe --yes").await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,7 +241,7 @@ async fn a_token_works_as_the_password_of_a_url_and_is_never_printed() -> anyhow
             "{secret} was printed"
         );
     }
-    machine.type_in("down --wipe").await.map(drop)
+    machine.type_in("down --wipe --yes").await.map(drop)
 }
 
 /// Returns the logs of the gateway and the node.
@@ -310,7 +310,7 @@ async fn an_allow_list_entry_that_matches_no_rpc_method_causes_a_warning() -> an
         },
     )
     .await?;
-    machine.type_in("down --wipe").await.map(drop)
+    machine.type_in("down --wipe --yes").await.map(drop)
 }
 
 /// Starts a chain whose node and gateway require different tokens.

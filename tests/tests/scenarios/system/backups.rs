@@ -161,7 +161,7 @@ async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()
         "restore {} --old-site-is-off --accept-data-loss",
         path_of(&backup)?
     );
-    shell.run("down --wipe").await?;
+    shell.run("down --wipe --yes").await?;
     shell
         .refuses(
             &format!("{restore} --password-file typo"),

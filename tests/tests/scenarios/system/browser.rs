@@ -144,7 +144,7 @@ async fn the_explorer_works_with_tls_and_tokens() -> anyhow::Result<()> {
             binaries::directory()?.join("screenshots"),
         );
     python::run("pytest", &mut pytest, RUN).await?;
-    machine.type_in("down --wipe").await.map(drop)
+    machine.type_in("down --wipe --yes").await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -175,5 +175,5 @@ async fn a_follower_serves_the_explorer_under_its_own_token() -> anyhow::Result<
     python::run("pytest", &mut pytest, RUN).await?;
 
     follower.stop().await?;
-    machine.type_in("down --wipe").await.map(drop)
+    machine.type_in("down --wipe --yes").await.map(drop)
 }

@@ -94,7 +94,8 @@ async fn a_node_over_its_size_budget_prunes_only_blocks_that_full_history_nodes_
 #[tokio::test(flavor = "multi_thread")]
 async fn pruning_and_backfill_work_on_a_chain_whose_first_block_is_far_above_0()
 -> anyhow::Result<()> {
-    let (machine, mut template) = (Machine::prepare()?, files::dev_template());
+    let (mut machine, mut template) = (Machine::prepare()?, files::dev_template());
+    machine.variables = vec![("WITHOUT".into(), "old-history".into())];
     files::set_origin(&mut template, files::HIGH_ORIGIN);
     template["axolotl"]["timing"] = json!({ "minBlockIntervalMs": 0, "emptyBlockIntervalMs": 10 });
     fs::write(
@@ -188,6 +189,6 @@ async fn outgrow_budget(mut machine: Machine, flags: &[&str]) -> anyhow::Result<
         history(&direct, hash, height).await? == expected,
         "the successor lacks the block"
     );
-    machine.type_in("down --wipe").await?;
+    machine.type_in("down --wipe --yes").await?;
     machine.cluster.finish().await
 }

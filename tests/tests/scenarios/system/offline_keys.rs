@@ -63,7 +63,10 @@ pub(super) async fn wait_validators(
 
 /// A running chain of four whose genesis names three offline keys, of which two decide. `flags` go to `genesis template`.
 async fn start(flags: &[&str]) -> anyhow::Result<Cluster> {
-    let mut cluster = Cluster::prepare(Options::default())?;
+    let mut cluster = Cluster::prepare(Options {
+        registry_env: vec![("WITHOUT".to_owned(), "backup".to_owned())],
+        ..Options::default()
+    })?;
     let mut template = vec!["genesis", "template", "--chain-id", "4242"];
     template.extend(["--out", "chain.json", "--offline-threshold", "2"]);
     template.extend(flags);

@@ -22,7 +22,7 @@ use axolotl_userfile::time::format_duration;
 use tokio::time::sleep;
 
 use super::{
-    images, installation,
+    existing, images, installation,
     project::{ComposeRunner, LockedComposeProject, NODE_SERVICES},
     size, survivors,
 };
@@ -88,8 +88,10 @@ pub(in crate::up) async fn run(
     }
 
     if !is_running {
+        let lost = args.site.lost_protection(&plan)?;
+        let is_real = !lost.is_empty() && existing::real_chain(&project).await?.is_some();
+        args.track_protection(&plan, &lost, is_real)?;
         args.site.remember(&settings.sources)?;
-        args.site.track_protection(&plan)?;
         args.site
             .remember_ports(&project.network_name, args.gateway_port, args.registry_port)?;
 
@@ -144,8 +146,9 @@ pub(in crate::up) async fn run(
                 .any(|name| catalogue.has_mark::<SecurityMark>(name));
         ensure!(
             !is_unprotected,
-            "{}\nRun `axolotl down --docker`, then this command again.",
-            warning.message
+            "{}\nRun `{}`, then this command again.",
+            warning.message,
+            args.command("down")
         );
         output::note(&format!("warning: {}", warning.message));
     }
@@ -169,7 +172,8 @@ pub(in crate::up) async fn run(
     let line = compose.command_line();
     args.note(&format!(
         "\nSee it heal:\n  {line} logs -f registry\n  {line} stop node2\n  axolotl scale 5\n\n\
-         Stop it with `axolotl down --docker`, or in a checkout with ./scripts/stop-auto-scaling.sh"
+         Stop it with `{}`, or in a checkout with ./scripts/stop-auto-scaling.sh",
+        args.command("down")
     ));
     Ok(())
 }
@@ -253,7 +257,8 @@ fn prepare(
         .unwrap_or(NODE_SERVICES);
     ensure!(
         requested_nodes.is_none_or(|requested| requested == nodes),
-        "the existing chain was created with {nodes} validators. Omit --nodes, or delete it: axolotl down --docker --wipe"
+        "the existing chain was created with {nodes} validators. Omit --nodes, or delete it: {}",
+        args.command("down --wipe")
     );
     ensure!(
         nodes <= NODE_SERVICES,
@@ -395,11 +400,12 @@ async fn await_ready(
 
         ensure!(
             Instant::now() < deadline,
-            "not ready after {}:\n  {}\n{}\nThe containers keep running. Run this command again to keep waiting, or `axolotl \
-             down --docker` to stop them.",
+            "not ready after {}:\n  {}\n{}\nThe containers keep running. Run this command again to keep waiting, or `{}` \
+             to stop them.",
             format_duration(args.startup_timeout),
             problems.join("\n  "),
-            log_tail(&project.container("registry"))
+            log_tail(&project.container("registry")),
+            args.command("down")
         );
         sleep(POLL_INTERVAL).await;
     }

@@ -8,7 +8,7 @@ use axolotl_files::{At, remove_if_exists};
 use axolotl_settings::SettingSources;
 use tokio::time::sleep;
 
-use super::project::LockedComposeProject;
+use super::{existing, project::LockedComposeProject};
 use crate::local::{
     SiteArgs,
     docker::{
@@ -29,11 +29,20 @@ pub(in crate::up) async fn run(
     site: &SiteArgs,
     sources: &SettingSources,
     wipe: bool,
+    is_confirmed: bool,
 ) -> anyhow::Result<()> {
     let project = LockedComposeProject::lock(sources)?;
     let network = &project.network_name;
     let containers = all_containers(&project)?;
     let volumes = project.volumes()?;
+
+    if wipe
+        && !is_confirmed
+        && !volumes.is_empty()
+        && let Some(chain) = existing::real_chain(&project).await?
+    {
+        chain.confirm_wipe(&format!("the Docker network {network}"))?;
+    }
 
     if containers.is_empty() && (!wipe || volumes.is_empty()) {
         output::print(&format!(

@@ -36,6 +36,8 @@ use crate::{
 #[serde(tag = "code", content = "data", rename_all = "snake_case")]
 #[strum(serialize_all = "snake_case")]
 pub enum BackupWarning {
+    /// A real chain has no backup, and the operator has not declined one.
+    NoBackup,
     /// The newest backup is too old, or there is none. Once a full backup exists, only full backups
     /// count.
     BackupOverdue {
@@ -77,6 +79,10 @@ impl BackupWarning {
     pub fn declarations() -> Vec<HealthConditionDeclaration> {
         let risk = |alert| AlertPolicy::warning(alert).fails_strict();
         vec![
+            AlertPolicy::INFO
+                .fails_strict()
+                .awaiting_choice()
+                .declare(&Self::NoBackup),
             risk("AxolotlBackupOverdue").declare(&Self::BackupOverdue {
                 newest: Some("2026-01-01T03:00:00Z".to_owned()),
                 state_only: false,
@@ -100,6 +106,9 @@ impl BackupWarning {
 impl fmt::Display for BackupWarning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::NoBackup => f.write_str(
+                "the chain has no backup; set BACKUP_URL or run `axolotl backup`, or add `backup` to WITHOUT",
+            ),
             Self::BackupOverdue { newest: None, .. } => {
                 f.write_str("the chain has no backup; run `axolotl backup`")
             }
@@ -239,6 +248,14 @@ impl Backups {
             started_at: rfc3339(newest.started_ms),
             summary: newest.summary.clone(),
         })
+    }
+
+    /// Returns the warning for a real chain that nothing backs up, unless another warning covers
+    /// that: a required age is overdue, and a continuous backup lags.
+    pub(crate) fn absence_warning(&self, rules: BackupRules) -> Option<BackupWarning> {
+        let has_backup = self.newest().next().is_some() || !self.archives().is_empty();
+        let is_covered = rules.is_overdue_without_backup || rules.is_continuous;
+        (rules.is_required && !has_backup && !is_covered).then_some(BackupWarning::NoBackup)
     }
 
     /// Returns the warnings at this wall-clock time.

@@ -50,6 +50,35 @@ fn codes(backups: &Backups, rules: BackupRules, hour: u64) -> Vec<&'static str> 
 }
 
 #[test]
+fn a_missing_backup_is_reported_unless_it_is_declined_or_another_warning_covers_it() {
+    let required = BackupRules {
+        is_required: true,
+        ..BackupRules::DEFAULT
+    };
+    let none = Backups::restored(None);
+    assert_eq!(
+        none.absence_warning(required),
+        Some(BackupWarning::NoBackup)
+    );
+
+    let one = succeed(&mut none.clone(), 7, 102, 2);
+    assert_eq!(one.absence_warning(required), None);
+    for rules in [
+        BackupRules::DEFAULT,
+        BackupRules {
+            is_continuous: true,
+            ..required
+        },
+        BackupRules {
+            is_overdue_without_backup: true,
+            ..required
+        },
+    ] {
+        assert_eq!(none.absence_warning(rules), None, "{rules:?}");
+    }
+}
+
+#[test]
 fn a_backup_is_overdue_once_the_last_one_started_longer_ago_than_the_maximum_age() {
     let required = BackupRules {
         max_age: Duration::from_secs(5 * 3_600),

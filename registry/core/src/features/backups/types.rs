@@ -33,6 +33,8 @@ pub struct BackupRules {
     pub max_age: Duration,
     /// Whether a backup is also overdue if the chain has none at all.
     pub is_overdue_without_backup: bool,
+    /// Whether a real chain must have a backup.
+    pub is_required: bool,
     /// Whether the registry runs an archiver, so that lag counts even without a report.
     pub is_continuous: bool,
     /// How long a continuous backup may be behind, or keep failing, without a warning.
@@ -44,6 +46,7 @@ impl BackupRules {
     pub const DEFAULT: Self = Self {
         max_age: Duration::from_hours(36),
         is_overdue_without_backup: false,
+        is_required: false,
         is_continuous: false,
         max_continuous_backup_lag: Duration::from_secs(30),
     };

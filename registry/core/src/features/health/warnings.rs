@@ -399,7 +399,7 @@ impl fmt::Display for OperatorWarning {
                 f,
                 "other machines are refused by {}, for want of a token; set RPC_TOKEN_FILE there and at the gateways, or \
                  declare the chain public with WITHOUT=tokens",
-                join_labels(nodes)
+                join_labels(nodes, ", ")
             ),
             Self::TrustNeverMet { validators } => write!(
                 f,

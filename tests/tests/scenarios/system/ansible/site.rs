@@ -109,7 +109,7 @@ impl<'a> Site<'a> {
         Ok(Self {
             bed,
             machines,
-            variables: BTreeMap::new(),
+            variables: BTreeMap::from([("axolotl_without", "[backup]".to_owned())]),
             documented,
             playbooks: binaries::repository().join("deploy/ansible"),
         })

@@ -175,10 +175,17 @@ impl Deployment {
         } else {
             String::new()
         };
+
+        // A chain with a drawn origin continues one that never existed.
+        let history = if self.origin > 0 {
+            "WITHOUT=old-history"
+        } else {
+            ""
+        };
         shell
             .write_settings(
                 "gateway",
-                &format!("GATEWAY_PORT={port} {registry} {tls} {access} {nodes}"),
+                &format!("GATEWAY_PORT={port} {registry} {tls} {access} {nodes} {history}"),
             )
             .await?;
         let url = format!("http{}://{}:{port}", self.if_secure("s"), host(0));
@@ -268,6 +275,10 @@ impl Deployment {
                 settings += &format!(
                     " BACKUP_URL=$PWD/archive BACKUP_PASSWORD_FILE=$PWD/token AXOLOTL_ENV_FILE=$PWD/{name}.env"
                 );
+            }
+            if !self.archived {
+                let waiver = if self.owners { ",byzantine-model" } else { "" };
+                settings += &format!(" WITHOUT=backup{waiver}");
             }
             if self.etcd {
                 settings += &format!(" STORE_URL=etcd://{store}/chain REPLICA_URL={}", url(place));

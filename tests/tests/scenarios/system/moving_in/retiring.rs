@@ -19,7 +19,7 @@ impl Migration {
     fn verify_line(&self) -> String {
         let gateway = self.dao.app.rpc.url();
         format!(
-            "genesis verify --history {} --rpc {gateway}",
+            "{NO_EARLIER_CHAIN} genesis verify --history {} --rpc {gateway}",
             self.history_url
         )
     }
@@ -84,7 +84,7 @@ async fn a_file_copy_of_the_old_chains_history_is_served_after_the_old_node_is_d
 -> anyhow::Result<()> {
     let mut moved = Box::pin(Migration::perform(Source::RpcWithCopy, HIGH_ORIGIN, 1)).await?;
     Box::pin(moved.compare_chains()).await?;
-    moved.old.run("down --wipe").await?;
+    moved.old.run("down --wipe --yes").await?;
 
     let gateway = moved.dao.app.rpc.clone();
     moved.check_copy_at(&gateway).await?;
@@ -138,6 +138,11 @@ async fn a_file_copy_of_the_old_chains_history_is_served_after_the_old_node_is_d
     bytes[100] ^= 1;
     fs::write(&blocks, bytes)?;
     let verify = format!("genesis verify --history {}", moved.history_url);
+    moved
+        .new
+        .refuses(&verify, "lacks the earlier chain")
+        .await?;
+    let verify = format!("{NO_EARLIER_CHAIN} {verify}");
     moved.new.refuses(&verify, "is damaged").await?;
 
     let of_node = "status --data-dir chain/nodes/node1/data";

@@ -70,7 +70,7 @@ async fn a_backup_that_has_never_worked_is_reported_from_the_start() -> anyhow::
     let shell = Shell::new()?;
     shell.up(TO_DIRECTORY, "--nodes 1").await?;
     shell.archived(1).await?;
-    shell.run("down --wipe").await?;
+    shell.run("down --wipe --yes").await?;
     up_warns(&shell, TO_DIRECTORY, "archive of another chain").await?;
     shell.run("down").await?;
     fs::write(shell.path("pass"), "# password of the backup\nsecret\n")?;

@@ -112,7 +112,9 @@ impl Deployment {
                 )
             },
         );
-        format!("BACKUP_PASSWORD_FILE=pass{}", archive.unwrap_or_default())
+        // A check that always fails for a missing backup would satisfy the oracle for no reason.
+        let archive = archive.unwrap_or_else(|| " WITHOUT=backup".to_owned());
+        format!("BACKUP_PASSWORD_FILE=pass{archive}")
     }
 
     /// Draws the variable that limits the backfill of one start.
