@@ -6,7 +6,10 @@ filesSecret: files
 filesClaim: files
 settings:
   genesis_template_file: /mnt/files/genesis.json
+  history_blocks: 1000000
   registry:
+    # The test reads the registry from outside its pod.
+    without: [tokens]
     backup_url: /mnt/files/backup
     backup_password_file: /etc/axolotl/files/password
   gateway:

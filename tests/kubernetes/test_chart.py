@@ -41,6 +41,7 @@ EVERYTHING = {
     "filesSecret": "mine",
     "filesClaim": "large",
     "genesis": "{}",
+    "settings": {"rpc_token_file": "/etc/axolotl/files/token", "read_token_file": "/etc/axolotl/files/read"},
     "nodes": {"podTemplate": TEMPLATE, "storage": {"className": "fast", "limit": "500Gi"}},
     "registry": {"podTemplate": TEMPLATE, "readZones": True, "storage": {"className": "fast"}},
     "gateway": {"podTemplate": TEMPLATE, "service": {"type": "LoadBalancer", "annotations": {"internal": "true"}}},
@@ -221,14 +222,16 @@ def test_pod_templates_reach_each_role():
         assert {name: pod[name] for name in SCHEDULING} == SCHEDULING
         assert pod["imagePullSecrets"] == secrets
         assert (pod["tolerations"][0], len(pod["tolerations"])) == (TOLERATION, 3)
-        assert {"name": "files", "secret": {"secretName": "mine", "defaultMode": 0o440}} in pod["volumes"]
+        files = next(one["secret"] for one in pod["volumes"] if one["name"] == "files")
+        assert (files["secretName"], files["defaultMode"]) == ("mine", 0o440)
         assert {"name": "files", "mountPath": "/etc/axolotl/files", "readOnly": True} in pod["containers"][0]["volumeMounts"]
 
 
 def test_a_genesis_arrives_unchanged(tmp_path):
     text = '{"alloc": {"0x01": {"balance": 1000000000000000000001}}, "name": "{{ x }}"}\r\n'
     (tmp_path / "genesis.json").write_bytes(text.encode())
-    assert mounted(render({}, f"--set-file=genesis={tmp_path}/genesis.json"), "registry", "GENESIS_TEMPLATE_FILE") == text
+    objects = render({"settings": {"without": ["tokens"]}}, f"--set-file=genesis={tmp_path}/genesis.json")
+    assert mounted(objects, "registry", "GENESIS_TEMPLATE_FILE") == text
 
 
 def test_a_digest_pins_the_image_of_gateway_and_nodes():

@@ -43,7 +43,8 @@ def test_the_values_of_the_manual_install_followers_and_nothing_else():
     assert by_name(objects).keys() == OBJECTS
     assert settings(objects, "followers") == {"log_format": "json", **OF_MANUAL["followers"]["settings"]}
     pod = pod_templates(objects)["followers"]["spec"]
-    assert {"name": "files", "secret": {"secretName": "files", "defaultMode": 0o440}} in pod["volumes"]
+    items = [{"key": key, "path": key} for key in ("ca.pem", "client_token", "token")]
+    assert {"name": "files", "secret": {"secretName": "files", "defaultMode": 0o440, "items": items}} in pod["volumes"]
     assert {"name": "files", "mountPath": "/etc/axolotl/files", "readOnly": True} in pod["containers"][0]["volumeMounts"]
 
 
@@ -122,8 +123,8 @@ def test_values_of_an_earlier_release_get_the_same_defaults():
         ({"followers": {"replicas": 1}}, "followers.settings.follow is not set"),
         ({"followers": {"only": True}}, "followers.settings.follow is not set"),
         (followers({"genesis_hash": None}), "followers.settings.genesis_hash is not set"),
-        (followers({"follow_token_file": "token"}), "set followers.settings.rpc_token_file"),
-        (followers({"follow": ["https://name:secret@rpc.example"]}), "set followers.settings.rpc_token_file"),
+        (followers(only=True), "set followers.settings.rpc_token_file"),
+        ({**followers(), "genesis": "{}", "settings": {"gateway_token_file": "token"}}, "set followers.settings.rpc_token_file"),
         (followers({"follow_ca_file": "/etc/axolotl/files/ca.pem"}), "filesSecret"),
         (followers({"rpc_port": 9545}), "followers.settings.rpc_port does not apply"),
         (followers({"data_dir": "/tmp"}), "followers.settings.data_dir is set by the chart"),

@@ -183,3 +183,12 @@ def test_a_restore_that_cannot_work_is_refused(namespace):
     assert "access to the cluster" in refusal(RESTORE)
     assert "the claim gone" in refusal(RESTORE, "--set=restore.disks={gone}", *namespace())
     assert "setup=move" in refusal({**RESTORE, "registry": {"keysSecret": "shared", "etcd": {"endpoints": ["etcd:2379"]}}})
+
+
+def test_an_upgrade_keeps_the_read_token_although_its_values_lack_the_genesis(namespace):
+    given = {"settings": {"rpc_token_file": "token"}}
+    installed = by_name(render({**given, "genesis": "{}"}))["Secret", "settings"]
+
+    upgraded = by_name(render(given, "--is-upgrade", *namespace(installed)))["Secret", "settings"]
+    assert upgraded["data"] == installed["data"]
+    assert "the gateway has no token" in refusal({}, "--is-upgrade", *namespace(installed))

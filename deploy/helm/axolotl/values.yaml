@@ -22,10 +22,13 @@ assignedUserIds: false
 #   recovery_trust: byzantine
 #   rpc_token_file: /etc/axolotl/files/token
 #   node: {state_history: all}
+#
+# A real chain needs a token for its clients, or `without: [tokens]`, which declares it public.
 settings:
   log_format: json
 
-# An existing Secret with the files that settings name. Registry, gateway and followers mount all of it at /etc/axolotl/files.
+# An existing Secret with the files that settings name. It is mounted at /etc/axolotl/files: all of it in the registry, and in
+# gateways and followers only the keys that their own settings name.
 filesSecret: ""
 
 # An existing claim that the registry mounts at /mnt/files, for settings.backup_url and settings.genesis_template_file.

@@ -37,15 +37,12 @@ to zero keep their objects. `helm upgrade --reuse-values` does not add the defau
 {{- end -}}
 {{- end }}
 
-{{/* Refuses settings with which a follower would not start, or would republish a private chain. */}}
+{{/* Refuses settings with which a follower would not start. */}}
 {{- define "axolotl.checkFollowerSettings" -}}
-{{- $hasUpstreamToken := or .follow_token_file (contains "@" (toString .follow)) -}}
 {{- if not .follow -}}
 {{- fail "followers.settings.follow is not set; give the JSON-RPC URLs of the upstreams" -}}
 {{- else if not (or .genesis_hash .genesis_file .trusted_block) -}}
 {{- fail "followers.settings.genesis_hash is not set, so an upstream could serve any chain; ask the chain's operator for the hash" -}}
-{{- else if and $hasUpstreamToken (not (or .rpc_token_file .rpc_jwt_secret_file)) -}}
-{{- fail "the followers have a token for their upstreams, and would serve that chain to everybody; set followers.settings.rpc_token_file" -}}
 {{- end -}}
 {{- end }}
 

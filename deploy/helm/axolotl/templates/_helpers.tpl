@@ -100,19 +100,32 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
-{{/* Takes (list $ SECRET). */}}
+{{/*
+Takes (list $ SECRET FILES). FILES names the pod's keys of filesSecret, or is "*" for all. Pods that face clients must not get
+all: the backup's password and credentials open the archive, which holds the authority key.
+*/}}
 {{- define "axolotl.settingsVolumes" -}}
+{{- $files := last . -}}
 - name: settings
-  secret: {secretName: {{ last . }}, defaultMode: 288}
-{{- with (first .).Values.filesSecret }}
+  secret: {secretName: {{ index . 1 }}, defaultMode: 288}
+{{- with and $files (first .).Values.filesSecret }}
 - name: files
-  secret: {secretName: {{ quote . }}, defaultMode: 288}
+  secret:
+    secretName: {{ quote . }}
+    defaultMode: 288
+    {{- if ne $files "*" }}
+    items:
+      {{- range splitList " " $files }}
+      - {key: {{ quote . }}, path: {{ quote . }}}
+      {{- end }}
+    {{- end }}
 {{- end }}
 {{- end }}
 
+{{/* Takes (list $ FILES). */}}
 {{- define "axolotl.settingsMounts" -}}
 - {name: settings, mountPath: /etc/axolotl/settings, readOnly: true}
-{{- if .Values.filesSecret }}
+{{- if and (last .) (first .).Values.filesSecret }}
 - {name: files, mountPath: /etc/axolotl/files, readOnly: true}
 {{- end }}
 {{- end }}

@@ -67,7 +67,7 @@ genesis_template_file: genesis
 {{- define "axolotl.tomlTable" -}}
 {{- $root := first . -}}
 {{- $own := include "axolotl.ownSettings" $root | fromYaml -}}
-{{- range $key, $value := last . -}}
+{{- range $key, $value := omit (last . | default dict) "without" -}}
 {{- if not (kindIs "invalid" $value) -}}
 {{- $path := printf "%s.%s" (index $ 1) $key -}}
 {{- if get $own $key -}}
@@ -89,7 +89,10 @@ genesis_template_file: genesis
 {{/* The settings file. */}}
 {{- define "axolotl.settings" -}}
 {{- $settings := .Values.settings | default dict -}}
-{{- include "axolotl.tomlTable" (list $ "settings" (omit $settings "registry" "gateway" "node")) -}}
+{{- $common := omit $settings "registry" "gateway" "node" -}}
+{{- if include "axolotl.createsReadToken" . }}{{ $_ := set $common "read_token_file" "/etc/axolotl/settings/read_token" }}{{ end -}}
+{{- if ($settings.node | default dict).without }}{{ fail "settings.node.without: nodes inherit it from the registry; set settings.without" }}{{ end -}}
+{{- include "axolotl.tomlTable" (list $ "settings" $common) -}}
 {{- range $role, $table := pick $settings "registry" "gateway" "node" -}}
 {{- printf "\n[%s]\n" $role -}}
 {{- include "axolotl.tomlTable" (list $ (printf "settings.%s" $role) $table) -}}
@@ -112,11 +115,15 @@ genesis.json: {{ b64enc .Values.genesis }}
 {{- end }}
 {{- end }}
 
-{{/* The settings that the registry gets, as JSON. */}}
 {{- define "axolotl.registrySettings" -}}
-{{- $settings := .Values.settings | default dict -}}
+{{- include "axolotl.roleSettings" (list $ "registry") -}}
+{{- end }}
+
+{{/* The top-level settings, overridden by a role's table, as JSON. Takes (list $ ROLE). */}}
+{{- define "axolotl.roleSettings" -}}
+{{- $settings := (first .).Values.settings | default dict -}}
 {{- $own := omit $settings "registry" "gateway" "node" -}}
-{{- range $key, $value := $settings.registry -}}
+{{- range $key, $value := get $settings (last .) | default dict -}}
 {{- if not (kindIs "invalid" $value) }}{{ $_ := set $own $key $value }}{{ end -}}
 {{- end -}}
 {{- toJson $own -}}

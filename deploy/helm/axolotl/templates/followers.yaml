@@ -1,6 +1,8 @@
 {{- $followers := include "axolotl.followers" . | fromJson -}}
 {{- if $followers }}
 {{- $settings := include "axolotl.tomlTable" (list $ "followers.settings" $followers.settings) }}
+{{- $files := include "axolotl.followerFiles" (list $ $followers.settings) }}
+{{- include "axolotl.checkFollowerAccess" (list $ $followers.settings) }}
 apiVersion: v1
 kind: Secret
 metadata:
@@ -54,6 +56,9 @@ spec:
           {{- /* Each variable needs an entry in axolotl.ownSettings. */}}
           env:
             - {name: AXOLOTL_CONFIG, value: /etc/axolotl/settings/axolotl.toml}
+            {{- with include "axolotl.without" $followers.settings }}
+            - {name: WITHOUT, value: {{ quote . }}}
+            {{- end }}
             {{- if .Values.ipv6 }}
             - {name: BIND_ADDR, value: "::"}
             {{- end }}
@@ -80,9 +85,9 @@ spec:
           {{- include "axolotl.containerSecurity" . | nindent 10 }}
           volumeMounts:
             - {name: data, mountPath: /data}
-            {{- include "axolotl.settingsMounts" . | nindent 12 }}
+            {{- include "axolotl.settingsMounts" (list $ $files) | nindent 12 }}
       volumes:
-        {{- include "axolotl.settingsVolumes" (list $ "follower-settings") | nindent 8 }}
+        {{- include "axolotl.settingsVolumes" (list $ "follower-settings" $files) | nindent 8 }}
 ---
 apiVersion: v1
 kind: Service

@@ -1,5 +1,6 @@
 {{- if include "axolotl.runsChain" . }}
 {{- $scheme := include "axolotl.gatewayScheme" . -}}
+{{- $files := include "axolotl.gatewayFiles" . -}}
 {{- $keys := list "kubernetes.io/hostname" -}}
 {{- if .Values.registry.readZones }}{{ $keys = append $keys "topology.kubernetes.io/zone" }}{{ end -}}
 apiVersion: apps/v1
@@ -33,6 +34,9 @@ spec:
           {{- /* Each variable needs an entry in axolotl.ownSettings. */}}
           env:
             - {name: AXOLOTL_CONFIG, value: /etc/axolotl/settings/axolotl.toml}
+            {{- with include "axolotl.without" (include "axolotl.roleSettings" (list $ "gateway") | fromJson) }}
+            - {name: WITHOUT, value: {{ quote . }}}
+            {{- end }}
             - {name: REGISTRY_URL, value: "{{ include "axolotl.registryUrls" (list $ "http" 9090) }}"}
             - {name: GATEWAY_DATA_DIR, value: /data}
             {{- /* `helm upgrade --reuse-values` from an earlier chart has no such value. */}}
@@ -61,11 +65,11 @@ spec:
             {{- if .Values.gateway.historyClaim }}
             - {name: history, mountPath: /history, readOnly: true}
             {{- end }}
-            {{- include "axolotl.settingsMounts" . | nindent 12 }}
+            {{- include "axolotl.settingsMounts" (list $ $files) | nindent 12 }}
       volumes:
         - {name: data, emptyDir: {}}
         {{- with .Values.gateway.historyClaim }}
         - {name: history, persistentVolumeClaim: {claimName: {{ . | quote }}, readOnly: true}}
         {{- end }}
-        {{- include "axolotl.settingsVolumes" (list $ "settings") | nindent 8 }}
+        {{- include "axolotl.settingsVolumes" (list $ "settings" $files) | nindent 8 }}
 {{- end }}

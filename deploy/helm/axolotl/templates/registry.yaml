@@ -58,6 +58,9 @@ spec:
           {{- /* Each variable needs an entry in axolotl.ownSettings. */}}
           env:
             - {name: AXOLOTL_CONFIG, value: /etc/axolotl/settings/axolotl.toml}
+            {{- with include "axolotl.without" (include "axolotl.registrySettings" . | fromJson) }}
+            - {name: WITHOUT, value: {{ quote . }}}
+            {{- end }}
             - {name: RUNTIME, value: kubernetes}
             - name: KUBERNETES_NAMESPACE
               valueFrom:
@@ -118,7 +121,7 @@ spec:
             {{- if .Values.filesClaim }}
             - {name: files-claim, mountPath: /mnt/files}
             {{- end }}
-            {{- include "axolotl.settingsMounts" . | nindent 12 }}
+            {{- include "axolotl.settingsMounts" (list $ "*") | nindent 12 }}
             {{- if $replicas }}
             {{- include "axolotl.storeMounts" . | nindent 12 }}
             {{- end }}
@@ -135,5 +138,5 @@ spec:
         {{- with .Values.filesClaim }}
         - {name: files-claim, persistentVolumeClaim: {claimName: {{ quote . }}}}
         {{- end }}
-        {{- include "axolotl.settingsVolumes" (list $ "settings") | nindent 8 }}
+        {{- include "axolotl.settingsVolumes" (list $ "settings" "*") | nindent 8 }}
 {{- end }}

@@ -23,7 +23,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
 type: Opaque
 data:
-  axolotl.toml: {{ include "axolotl.settings" . | b64enc | quote }}
+  {{- include "axolotl.settingsData" . | nindent 2 }}
   {{- with $restore.approvals }}
   restart.json: {{ b64enc . }}
   {{- end }}
@@ -85,6 +85,9 @@ spec:
             {{- end }}
           env:
             - {name: AXOLOTL_CONFIG, value: /etc/axolotl/settings/axolotl.toml}
+            {{- with include "axolotl.without" (include "axolotl.registrySettings" . | fromJson) }}
+            - {name: WITHOUT, value: {{ quote . }}}
+            {{- end }}
             - {name: SPARE_NODES, value: {{ .Values.nodes.spares | default 0 | int | quote }}}
             {{- /* The image has no home directory. */}}
             - {name: HOME, value: /tmp}
@@ -103,7 +106,7 @@ spec:
             {{- if .Values.filesClaim }}
             - {name: files-claim, mountPath: /mnt/files, readOnly: true}
             {{- end }}
-            {{- include "axolotl.settingsMounts" . | nindent 12 }}
+            {{- include "axolotl.settingsMounts" (list $ "*") | nindent 12 }}
       volumes:
         - {name: node, persistentVolumeClaim: {claimName: {{ quote $nodeClaim }}}}
         - {name: registry, persistentVolumeClaim: {claimName: {{ quote $registryClaim }}}}
@@ -114,7 +117,7 @@ spec:
         {{- with .Values.filesClaim }}
         - {name: files-claim, persistentVolumeClaim: {claimName: {{ quote . }}}}
         {{- end }}
-        {{- include "axolotl.settingsVolumes" (list $ "restore") | nindent 8 }}
+        {{- include "axolotl.settingsVolumes" (list $ "restore" "*") | nindent 8 }}
 {{- else if $restore.source }}
 {{- /* Helm lets an upgrade follow a failed install, and skips the hook. */}}
 {{- if and (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "") (not (lookup "v1" "Service" .Release.Namespace "registry")) }}

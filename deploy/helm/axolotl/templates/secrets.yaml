@@ -4,9 +4,12 @@ kind: Secret
 metadata:
   name: settings
   {{- include "axolotl.metadata" (list $ "registry") | nindent 2 }}
+  {{- if include "axolotl.isRealChain" . }}
+  annotations: {axolotl/chain: real}
+  {{- end }}
 type: Opaque
 data:
-  axolotl.toml: {{ include "axolotl.settings" . | b64enc | quote }}
+  {{- include "axolotl.settingsData" . | nindent 2 }}
 ---
 {{- /* A Secret, because genesis templates of other tools may contain private keys. */}}
 apiVersion: v1
@@ -17,4 +20,5 @@ metadata:
 type: Opaque
 data:
   {{- include "axolotl.templates" . | nindent 2 }}
+{{- include "axolotl.checkAccess" . }}
 {{- end }}

@@ -18,7 +18,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 type: Opaque
 data:
-  axolotl.toml: {{ include "axolotl.settings" . | b64enc | quote }}
+  {{- include "axolotl.settingsData" . | nindent 2 }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -48,7 +48,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             {{- include "axolotl.storeMounts" . | nindent 12 }}
-            {{- include "axolotl.settingsMounts" . | nindent 12 }}
+            {{- include "axolotl.settingsMounts" (list $ "*") | nindent 12 }}
       volumes:
         - name: data
           {{- if $moves }}
@@ -58,5 +58,5 @@ spec:
           emptyDir: {}
           {{- end }}
         {{- include "axolotl.storeVolumes" . | nindent 8 }}
-        {{- include "axolotl.settingsVolumes" (list $ "store-setup") | nindent 8 }}
+        {{- include "axolotl.settingsVolumes" (list $ "store-setup" "*") | nindent 8 }}
 {{- end }}

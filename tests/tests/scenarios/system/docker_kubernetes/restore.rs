@@ -39,11 +39,11 @@ pub(super) async fn lose_the_site(cluster: &KubernetesCluster) -> anyhow::Result
     cluster.kubectl(&["delete", "lease", "--all"]).await?;
 
     refused(cluster, &[SOURCE], "nothing was restored").await?;
-    let open = "--set=settings.gateway.gateway_token_file=null";
+    let omitted = "--set=settings.history_blocks=null";
     refused(
         cluster,
-        &[SOURCE, CONSENTS, open],
-        "settings.gateway_token_file",
+        &[SOURCE, CONSENTS, omitted],
+        "settings.history_blocks",
     )
     .await?;
     let start = Instant::now();
