@@ -220,6 +220,7 @@ class Refusals(PlanCase):
             ({"renews_at_once": True}, "axolotl_renew_days"),
             ({"validators": 3}, "axolotl_validators"),
             ({"genesis": MISSING}, "genesis template"),
+            ({"settings": ["WITHOUT"]}, "axolotl_without"),
             ({"package": MISSING}, "axolotl_package"),
             ({"missing_files": ["tls.pem"]}, "tls.pem"),
         ):

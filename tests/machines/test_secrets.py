@@ -326,6 +326,14 @@ class Backfilling(Waiting):
 
 
 class Waits(unittest.TestCase):
+    def test_a_check_that_only_awaits_a_choice_holds_nothing_up(self):
+        is_healthy_enough = runpy.run_path(str(ROLE / "action_plugins/axolotl_await.py"))["is_healthy_enough"]
+        choice, fault = {"code": "no_backup", "awaits_choice": True}, {"code": "zone_at_risk"}
+
+        self.assertTrue(is_healthy_enough({"failed_checks": [choice]}))
+        self.assertTrue(is_healthy_enough({"failed_checks": [{"code": "no_backup"}], "conditions": [choice]}))
+        self.assertFalse(is_healthy_enough({"failed_checks": [choice, fault], "conditions": [choice, fault]}))
+
     def test_the_wait_for_old_blocks_lasts_while_they_progress(self):
         self.assertNotIn("failed", Backfilling(1).begin())
         self.assertEqual(Backfilling(5).begin()["msg"], ["Timed out after 60 s."])

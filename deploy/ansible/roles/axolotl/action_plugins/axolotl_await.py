@@ -36,7 +36,12 @@ def is_healthy_enough(status: Json, owner: str = "") -> bool:
     if owner and is_only_another_member_down(status, owner):
         tolerated += MEMBER_DOWN_CODES
         checks = [check for check in checks if not is_blocked_by_waiting_seat(check)]
-    return bool(checks) and all(check["code"].startswith(tolerated) for check in checks)
+    return bool(checks) and all(check["code"].startswith(tolerated) or awaits_choice(check, status) for check in checks)
+
+
+def awaits_choice(check: Json, status: Json) -> bool:
+    """No wait would end such a check. The command line of 0.7 passes the mark on only in `conditions`."""
+    return any(one.get("awaits_choice") for one in (check, *status.get("conditions", [])) if one["code"] == check["code"])
 
 
 def is_blocked_by_waiting_seat(check: Json) -> bool:

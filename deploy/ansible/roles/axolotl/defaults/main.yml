@@ -5,6 +5,7 @@ axolotl_validators: 4
 axolotl_backup_url: ""
 axolotl_backup_credentials: ""
 axolotl_alert_webhook_url: ""
+axolotl_without: []
 axolotl_node_settings: {}
 axolotl_registry_settings: {}
 axolotl_gateway_settings: {}

@@ -47,8 +47,9 @@ UNUSED = {
 RESERVED_SETTINGS = {
     *("ADVERTISE_ADDR", "DATA_DIR", "NODE_ID", "ROLE", "ZONE", "RUNTIME", "REGISTRY_URL", "REPLICA_URL", "STORE_URL"),
     *("PORT", "HTTP_PORT", "RPC_PORT", "GATEWAY_PORT", "TLS_PORT", "GENESIS_NODES", "TARGET_NODES", "GENESIS_TEMPLATE_FILE"),
-    *("ADMIN_TOKEN_FILE", "AUTHORITY_KEY_FILE", "BACKUP_URL"),
+    *("ADMIN_TOKEN_FILE", "AUTHORITY_KEY_FILE", "BACKUP_URL", "WITHOUT"),
 }
+ADVICE = {"ADVERTISE_ADDR": " Behind NAT, set axolotl_public_address for each machine.", "WITHOUT": " Set axolotl_without instead."}
 # With these, a service would go on using a secret that rotate.yml reports as replaced.
 UNROTATED_SETTINGS = {"BACKUP_PASSWORD_FILE", "JOIN_TOKEN_FILE", "STORE_CA_FILE", "STORE_CERT_FILE", "STORE_KEY_FILE"}
 # Stands for the machine of a node key, if a restore went on without that machine.
@@ -275,8 +276,7 @@ def faults_of_inventory(site: Site) -> Iterator[str]:
             "`axolotl genesis template` writes one."
         )
     for setting in sorted(RESERVED_SETTINGS & set(wanted["settings"])):
-        advice = " Behind NAT, set axolotl_public_address for each machine." if setting == "ADVERTISE_ADDR" else ""
-        yield f"The inventory cannot set {setting}, because the playbooks decide it.{advice}"
+        yield f"The inventory cannot set {setting}, because the playbooks decide it.{ADVICE.get(setting, '')}"
     if wanted["renews_at_once"]:
         yield "axolotl_renew_days must be less than axolotl_certificate_days."
     for path in wanted["copied_keys"]:

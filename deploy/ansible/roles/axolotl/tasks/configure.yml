@@ -3,15 +3,18 @@
   ansible.builtin.copy:
     src: "{{ axolotl_local.genesis }}"
     dest: /etc/axolotl/genesis.json
-    mode: "0644"
+    owner: axolotl
+    mode: "0600"
     validate: axolotl genesis check %s
   register: axolotl_template
   when: axolotl_plan.needs_template
 
-# An empty template stands for the chain in the store, or for one that awaits the owners' keys.
-- name: Do without a template for an existing chain
-  ansible.builtin.copy: {dest: /etc/axolotl/genesis.json, content: "", mode: "0644", force: false}
-  when: axolotl_me.needs_setup and not axolotl_plan.needs_template and not axolotl_plan.is_member
+# A rebuilt machine has none. Its registry reads the genesis from the store, and can found no other chain.
+- name: Keep other users from reading the template
+  ansible.builtin.file: {path: /etc/axolotl/genesis.json, owner: axolotl, mode: "0600"}
+  register: axolotl_result
+  failed_when: axolotl_result is failed and 'is absent' not in axolotl_result.msg
+  when: not axolotl_plan.needs_template
 
 - name: Let the registry write to the backup directory
   when: axolotl_backup_url is match('/') and inventory_hostname in axolotl_plan.replicas

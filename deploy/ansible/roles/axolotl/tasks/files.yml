@@ -8,6 +8,8 @@
       node: "{{ lookup('template', 'settings.toml.j2', template_vars={'service': 'node'}) }}"
       registry: "{{ lookup('template', 'settings.toml.j2', template_vars={'service': 'registry'}) }}"
     public: "{{ lookup('template', 'public.yml.j2') | from_yaml }}"
+  # `axolotl config check` then refuses a misspelt entry, before a service could stop at it.
+  environment: {WITHOUT: "{{ axolotl_waivers }}"}
   register: axolotl_written
 
 - name: Look at the result  # noqa: no-handler

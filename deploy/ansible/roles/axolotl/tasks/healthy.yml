@@ -1,6 +1,9 @@
 # Sets axolotl_status, or a member's axolotl_caught_up, and refreshes the facts.
 - name: Wait until the chain would survive the loss of any machine
-  axolotl_await: {command: "status --check --strict --gateway {{ axolotl_own_gateway | quote }}", goal: healthy}
+  axolotl_await:
+    # The gateway demands the read token, which a replica's settings of 0.7 do not name.
+    command: status --check --strict --gateway {{ axolotl_own_gateway | quote }} --read-token-file /etc/axolotl/site/read_token
+    goal: healthy
   register: axolotl_status
   when: not axolotl_plan.is_member
 

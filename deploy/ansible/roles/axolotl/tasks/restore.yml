@@ -15,7 +15,7 @@
     # As the registry's user, for the share and the signer, but with access to the nodes' disks.
     axolotl_restore: >-
       setpriv --reuid axolotl --regid axolotl --init-groups --reset-env --inh-caps +dac_override,+fowner --ambient-caps +dac_override,+fowner
-      axolotl --config /etc/axolotl/axolotl.toml restore --json --claims /var/lib/axolotl/restored
+      env WITHOUT={{ axolotl_waivers | quote }} axolotl --config /etc/axolotl/axolotl.toml restore --json --claims /var/lib/axolotl/restored
       {% if axolotl_backup_url %}{{ axolotl_state.backup_url | quote }}{% endif %}
       {% for disk in ansible_facts.axolotl.disks %} --disk {{ disk }}{% endfor %}
       {% if height is defined %} --height {{ height | string | quote }}{% endif %}

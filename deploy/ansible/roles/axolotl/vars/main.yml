@@ -45,6 +45,8 @@ axolotl_settings:
   node: "{{ axolotl_node_settings | default({}, true) }}"
   registry: "{{ axolotl_registry_settings | default({}, true) }}"
   gateway: "{{ axolotl_gateway_settings | default({}, true) }}"
+# The services get this as the variable WITHOUT, because release 0.7 would stop at that key in a settings file.
+axolotl_waivers: "{{ [axolotl_without | default([], true)] | flatten | join(',') | replace(' ', '') }}"
 axolotl_found: "{{ axolotl_inputs.results | selectattr('stat.checksum', 'defined') | selectattr('stat.size') | list }}"
 axolotl_checksums: "{{ dict(axolotl_found | map(attribute='item') | zip(axolotl_found | map(attribute='stat.checksum'))) }}"
 
