@@ -8,7 +8,7 @@ set -euo pipefail
 
 usage() {
     cat <<'TEXT'
-Usage: ./scripts/check-upgrade.sh [--rate N] [--unraised] OLD [NEW]
+Usage: ./scripts/check-upgrade.sh [--rate N] [--unraised] [--real tokens|public] OLD [NEW]
 
 Upgrades a loaded chain from OLD to NEW, and rolls it back. Each is a program, or a commit that
 build-release.sh builds. OLD must be release 0.7 or later. NEW defaults to this checkout's program.
@@ -19,8 +19,8 @@ the order is: the nodes one at a time, the registry with its archiver, each gate
 It exits with 1, and prints the cause and the end of each log, unless:
   - No call fails, and none is retried. A gateway or follower gets no calls from just before it is
     stopped until its /readyz passes; meanwhile the other gateway takes all transfers.
-  - After each step, `status --check --strict` passes, no node was replaced, and both gateways and
-    the follower return every acknowledged receipt unchanged.
+  - After each step, `status --check --strict` passes, no node was replaced unasked, and both
+    gateways and the follower return every acknowledged receipt unchanged.
   - Each program continues the archive with packs and base snapshots, and expires the other's bases.
   - Both programs verify the archive as each has left it. OLD restores the one that NEW has left,
     and both restore the last one, with every receipt.
@@ -29,6 +29,9 @@ It takes about three minutes, in namespaces and a temporary directory that end w
 
   --rate N    transfers a second, 1 to 100 (default: 5); gateways and follower get as many reads
   --unraised  use a chain that never raised oldest-release (default: a new chain of OLD)
+  --real HOW  use a real chain, which has `tokens` or is declared `public`. Its clients call as from
+              another machine, the running release's command line moves the nodes, and a validator
+              is replaced before the registry follows (default: a development chain)
 
 Environment:
   AXOLOTL_BIN  directory with the default NEW, built elsewhere (default: build it here)
@@ -56,6 +59,7 @@ program_of() { # PROGRAM_OR_COMMIT
 
 rate=5
 chain=new
+access=development
 releases=()
 while (($#)); do
     case $1 in
@@ -69,6 +73,11 @@ while (($#)); do
         shift
         ;;
     --unraised) chain=unraised ;;
+    --real)
+        access=${2:-}
+        [[ $access == tokens || $access == public ]] || refuse "--real $access: expected tokens or public"
+        shift
+        ;;
     -*) refuse "unknown argument: $1" ;;
     *) releases+=("$1") ;;
     esac
@@ -87,4 +96,4 @@ else
     new=$program
 fi
 
-run_in_namespaces env "PYTHONPATH=$repository/scripts/lib" python3 -B -m upgrade "$old" "$new" "$rate" "$chain"
+run_in_namespaces env "PYTHONPATH=$repository/scripts/lib" python3 -B -m upgrade "$old" "$new" "$rate" "$chain" "$access"

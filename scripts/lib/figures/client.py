@@ -38,9 +38,10 @@ def message(method: str, *params: object) -> dict[str, object]:
     return {"jsonrpc": "2.0", "id": 1, "method": method, "params": params}
 
 
-def post(document: object) -> bytes:
+def post(document: object, headers: bytes = b"") -> bytes:
     body = json.dumps(document).encode()
-    return b"POST / HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-type: application/json\r\ncontent-length: %d\r\n\r\n%s" % (len(body), body)
+    head = b"POST / HTTP/1.1\r\nhost: 127.0.0.1\r\ncontent-type: application/json\r\n" + headers
+    return b"%scontent-length: %d\r\n\r\n%s" % (head, len(body), body)
 
 
 def result_of(answer: Any) -> Any:
@@ -52,7 +53,8 @@ def result_of(answer: Any) -> Any:
 class Connection:
     """One connection to the gateway or a node, with one request at a time."""
 
-    def __init__(self, port: int = GATEWAY[1]) -> None:
+    def __init__(self, port: int = GATEWAY[1], headers: bytes = b"") -> None:
+        self.headers = headers
         self.socket = socket.create_connection((GATEWAY[0], port), TIMEOUT_S)
 
     def close(self) -> None:
@@ -82,7 +84,7 @@ class Connection:
 
     def timed(self, method: str, *params: object) -> tuple[Any, float]:
         """Returns the result of a call, and its seconds without encoding and decoding."""
-        request = post(message(method, *params))
+        request = post(message(method, *params), self.headers)
         began = time.perf_counter()
         self.socket.sendall(request)
         body = self.receive()

@@ -1,4 +1,4 @@
-"""Upgrades a loaded chain and rolls it back. scripts/check-upgrade.sh passes OLD, NEW, the rate and the kind of chain."""
+"""Upgrades a loaded chain and rolls it back. scripts/check-upgrade.sh passes OLD, NEW, the rate, the kind of chain and its access."""
 
 import filecmp
 import shutil
@@ -17,7 +17,7 @@ from figures.client import MeasurementError, require
 from . import archive
 from .archive import Copy, Listing
 from .load import Load, block_of, height_at, require_receipt
-from .site import ENDPOINTS, Endpoint, Release, Site
+from .site import ENDPOINTS, Access, Endpoint, Release, Site
 
 STARTED_AT = time.monotonic()
 # Each step ends with this many new receipts, so that no mix of releases passes without work.
@@ -45,7 +45,12 @@ class Run:
     def move(self, running: Release, target: Release) -> Copy:
         """Moves every process to the target. Returns the archive as the running release left it."""
         with self.step(f"Move the nodes to the {target.name} program, one at a time", target):
-            self.site.upgrade_nodes(target)
+            self.site.upgrade_nodes(running, target)
+
+        if self.site.is_real:
+            with self.step(f"Replace a validator under the {running.name} registry and gateways", running):
+                self.site.replace_validator(running)
+                self.nodes = set(status()["nodes"])
 
         with self.step(f"Move the registry and its archiver to the {target.name} program", target):
             left = self.stop_archiving(running)
@@ -95,9 +100,9 @@ class Run:
     def check_receipts(self) -> None:
         receipts = list(self.load.receipts)
         for endpoint in ENDPOINTS:
-            self.site.wait(f"{endpoint.name} to catch up", partial(require_reached, endpoint, receipts[-1]))
+            self.site.wait(f"{endpoint.name} to catch up", partial(require_reached, self.site.access, endpoint, receipts[-1]))
             for receipt in receipts:
-                require_receipt(endpoint, receipt)
+                require_receipt(self.site.access, endpoint, receipt)
         self.load.check()
 
     def await_archive(self, release: Release, inherited: Listing) -> None:
@@ -115,8 +120,8 @@ class Run:
         return Copy(path, running, receipts)
 
 
-def require_reached(endpoint: Endpoint, receipt: Any) -> None:
-    height = height_at(endpoint)
+def require_reached(access: Access, endpoint: Endpoint, receipt: Any) -> None:
+    height = height_at(access, endpoint)
     require(height >= block_of(receipt), f"it is at block {height} of {block_of(receipt)}")
 
 
@@ -159,12 +164,12 @@ def upgrade_and_roll_back(site: Site, load: Load, old: Release, new: Release) ->
 
 
 def main() -> None:
-    old_program, new_program, rate, kind = sys.argv[1:]
-    load = Load(int(rate))
+    old_program, new_program, rate, kind, access = sys.argv[1:]
+    load = Load(int(rate), Access(access))
 
     options = Options(driver=Path(new_program), scale=1, accounts=0, cache=Path())
     with new_chain(Path(old_program), options, {}) as chain:
-        site = Site(chain, load.check, is_unraised=kind == "unraised")
+        site = Site(chain, load.check, is_unraised=kind == "unraised", access=Access(access))
         old = Release("old", chain.program)
         try:
             upgrade_and_roll_back(site, load, old, install(Path(new_program), old))

@@ -66,5 +66,5 @@ def restore(site: Site, copy: Copy, release: Release) -> None:
     site.require_only(release)
 
     for receipt in copy.receipts:
-        require_receipt(GATEWAYS[0], receipt)
+        require_receipt(site.access, GATEWAYS[0], receipt)
     site.destroy()

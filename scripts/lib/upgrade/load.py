@@ -12,15 +12,15 @@ from typing import Any
 from figures.chain import SENDER, TRANSFER
 from figures.client import Connection, MeasurementError, require, until
 
-from .site import ENDPOINTS, FOLLOWER, GATEWAYS, Endpoint
+from .site import ENDPOINTS, FOLLOWER, GATEWAYS, Access, Endpoint
 
 RECEIPT_POLL_INTERVAL_S = 0.05
 FEES = {"maxFeePerGas": hex(10**12), "maxPriorityFeePerGas": "0x1"}
 
 
-def call(endpoint: Endpoint, method: str, *params: object) -> Any:
+def call(access: Access, endpoint: Endpoint, method: str, *params: object) -> Any:
     try:
-        with closing(Connection(endpoint.rpc_port)) as connection:
+        with closing(Connection(endpoint.rpc_port, access.headers)) as connection:
             return connection.timed(method, *params)[0]
     except (MeasurementError, OSError) as error:
         raise MeasurementError(f"{method} at {endpoint.name} failed: {error}") from error
@@ -30,13 +30,13 @@ def block_of(receipt: Any) -> int:
     return int(receipt["blockNumber"], 16)
 
 
-def height_at(endpoint: Endpoint) -> int:
-    return int(call(endpoint, "eth_blockNumber"), 16)
+def height_at(access: Access, endpoint: Endpoint) -> int:
+    return int(call(access, endpoint, "eth_blockNumber"), 16)
 
 
-def require_receipt(endpoint: Endpoint, receipt: Any) -> None:
+def require_receipt(access: Access, endpoint: Endpoint, receipt: Any) -> None:
     """A release may add fields to a receipt, or lack those that a later one has added."""
-    found = call(endpoint, "eth_getTransactionReceipt", receipt["transactionHash"])
+    found = call(access, endpoint, "eth_getTransactionReceipt", receipt["transactionHash"])
     subject = f"the acknowledged receipt of {receipt['transactionHash']} in block {block_of(receipt)}"
     require(found, f"{endpoint.name} answers null for {subject}")
 
@@ -83,11 +83,12 @@ class Balancer:
 class Load:
     """Four threads: one sends transfers, one collects their receipts, and two read those again."""
 
-    def __init__(self, rate: int) -> None:
+    def __init__(self, rate: int, access: Access) -> None:
         self.balancer = Balancer()
         self.receipts: list[Any] = []
         self.longest_wait_s = 0.0
 
+        self._access = access
         self._interval_s = 1 / rate
         # Each transfer's hash, and when it was sent. None follows the last.
         self._sent: queue.SimpleQueue[tuple[str, float] | None] = queue.SimpleQueue()
@@ -131,8 +132,8 @@ class Load:
             for nonce in self._turns():
                 transfer = {"from": SENDER, "nonce": hex(nonce), **TRANSFER, **FEES}
                 with self.balancer.one_of(GATEWAYS, nonce) as gateway:
-                    signed = call(gateway, "eth_signTransaction", transfer)
-                    sent = call(gateway, "eth_sendRawTransaction", signed["raw"])
+                    signed = call(self._access, gateway, "eth_signTransaction", transfer)
+                    sent = call(self._access, gateway, "eth_sendRawTransaction", signed["raw"])
                 self._sent.put((sent, time.monotonic()))
         finally:
             self._sent.put(None)
@@ -147,16 +148,16 @@ class Load:
 
     def _receipt(self, sent: str) -> Any:
         with self.balancer.one_of(GATEWAYS, len(self.receipts)) as gateway:
-            return call(gateway, "eth_getTransactionReceipt", sent)
+            return call(self._access, gateway, "eth_getTransactionReceipt", sent)
 
     def _read(self, endpoints: Sequence[Endpoint]) -> None:
         """Reads the state, and the newest receipt whose block the endpoint says that it has."""
         for turn in self._turns():
             with self.balancer.one_of(endpoints, turn) as endpoint:
-                height = height_at(endpoint)
-                nonce = int(call(endpoint, "eth_getTransactionCount", SENDER, hex(height)), 16)
+                height = height_at(self._access, endpoint)
+                nonce = int(call(self._access, endpoint, "eth_getTransactionCount", SENDER, hex(height)), 16)
 
                 # The transfer with nonce N has receipt N.
                 known = min(nonce, len(self.receipts))
                 if known:
-                    require_receipt(endpoint, self.receipts[known - 1])
+                    require_receipt(self._access, endpoint, self.receipts[known - 1])

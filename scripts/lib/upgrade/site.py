@@ -11,9 +11,10 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from enum import StrEnum
 from pathlib import Path
 
-from figures.chain import Chain, get, is_settled, status
+from figures.chain import SENDER, Chain, get, is_settled, status
 from figures.client import MeasurementError, require
 
 # Only catches a hang: a step takes seconds.
@@ -26,6 +27,23 @@ BASE_INTERVAL = "10s"
 KEPT_BASES = 2
 
 VALIDATORS = ("node1", "node2", "node3", "node4")
+
+TEMPLATE = "template.json"
+TOKEN = "token-of-a-throwaway-chain"
+# A service takes a call that has passed a load balancer for one of another machine, although all run on this one.
+FORWARDED = b"x-forwarded-for: 192.0.2.1\r\n"
+
+
+class Access(StrEnum):
+    DEVELOPMENT = "development"
+    TOKENS = "tokens"
+    PUBLIC = "public"
+
+    @property
+    def headers(self) -> bytes:
+        """What a client adds to its calls."""
+        credential = f"authorization: Bearer {TOKEN}\r\n".encode() if self is Access.TOKENS else b""
+        return b"" if self is Access.DEVELOPMENT else FORWARDED + credential
 
 
 @dataclass(frozen=True)
@@ -54,6 +72,7 @@ class Site:
     # Raises if something has failed in the background, so that no wait outlasts a failure.
     check_background: Callable[[], None]
     is_unraised: bool
+    access: Access
     services: dict[str, subprocess.Popen[bytes]] = field(default_factory=dict)
 
     @property
@@ -64,8 +83,22 @@ class Site:
     def password(self) -> Path:
         return self.chain.directory / "backup.pass"
 
+    @property
+    def token_file(self) -> Path:
+        return self.chain.directory / "token"
+
+    @property
+    def is_real(self) -> bool:
+        return self.access is not Access.DEVELOPMENT
+
+    def access_settings(self, *token_settings: str) -> dict[str, str]:
+        """`token_settings` are those that a role needs besides RPC_TOKEN_FILE."""
+        if self.access is Access.TOKENS:
+            return dict.fromkeys(("RPC_TOKEN_FILE", *token_settings), str(self.token_file))
+        return {"WITHOUT": "tokens"} if self.access is Access.PUBLIC else {}
+
     def run(self, release: Release, *arguments: object) -> str:
-        return self.chain.run(*arguments, program=release.program, timeout_s=STEP_TIMEOUT_S)
+        return self.chain.run(*arguments, program=release.program, settings=self.access_settings(), timeout_s=STEP_TIMEOUT_S)
 
     def administer(self, release: Release, *arguments: object) -> str:
         return self.run(release, *arguments, "--data-dir", self.chain.home / "registry")
@@ -89,8 +122,12 @@ class Site:
         self.chain.home.mkdir()
         self.password.touch(0o600)
         self.password.write_text("the password of a throwaway archive\n")
+        self.token_file.touch(0o600)
+        self.token_file.write_text(TOKEN)
         if self.is_unraised:
             self._found_unraised(release)
+        elif self.is_real:
+            self.run(release, "genesis", "template", "--chain-id=4242", f"--fund={SENDER}=1000000ether", f"--out={TEMPLATE}")
 
         self.start_registry(release)
         self.wait("the validators", lambda: require(is_settled(), "some do not vote"))
@@ -106,8 +143,11 @@ class Site:
             "BACKUP_PASSWORD_FILE": str(self.password),
             "BACKUP_EVERY": BASE_INTERVAL,
             "BACKUP_KEEP": str(KEPT_BASES),
+            **self.access_settings(),
         }
-        if self.is_unraised:
+        if self.is_real and not self.is_unraised:
+            settings["GENESIS_TEMPLATE_FILE"] = TEMPLATE
+        if self.is_real or self.is_unraised:
             # This is no development chain, so its nodes serve no follower by default.
             settings["NODE_ENV"] = "SERVE_FOLLOWERS=true"
 
@@ -129,11 +169,13 @@ class Site:
             upstreams = ",".join(f"http://127.0.0.1:{gateway.rpc_port}" for gateway in GATEWAYS)
             arguments = ["node", *arguments, "--follow", upstreams, "--genesis-hash", status()["genesis_hash"]]
             arguments += ["--rpc-port", str(endpoint.rpc_port), "--http-port", str(endpoint.probe_port)]
+            settings = self.access_settings("FOLLOW_TOKEN_FILE")
         else:
             arguments = ["gateway", *arguments, "--port", str(endpoint.rpc_port)]
+            settings = self.access_settings("GATEWAY_TOKEN_FILE")
 
         (self.chain.home / endpoint.name).mkdir(exist_ok=True)
-        self._spawn(endpoint.name, release, arguments, {})
+        self._spawn(endpoint.name, release, arguments, settings)
         self.wait(f"{endpoint.name} to be ready", lambda: get(endpoint.probe_port, "/readyz"))
 
     def stop_endpoint(self, endpoint: Endpoint) -> None:
@@ -142,8 +184,13 @@ class Site:
         code = process.wait(STEP_TIMEOUT_S)
         require(code == 0, f"{endpoint.name} exited with {code} after SIGTERM")
 
-    def upgrade_nodes(self, release: Release) -> None:
-        self.administer(release, "upgrade", release.program)
+    def upgrade_nodes(self, running: Release, target: Release) -> None:
+        self.administer(running if self.is_real else target, "upgrade", target.program)
+
+    def replace_validator(self, release: Release) -> None:
+        label = min(voting_nodes())
+        self.administer(release, "nodes", "drain", "--yes", label)
+        self.wait("its replacement", lambda: require(is_settled() and label not in voting_nodes(), f"{label} is not replaced"))
 
     def require_only(self, release: Release) -> None:
         """Without this check, a step that changed nothing would pass."""
@@ -202,6 +249,10 @@ class Site:
 
     def _archivers(self) -> list[int]:
         return [pid for pid in self.chain.pids() if " backup " in command_line(pid)]
+
+
+def voting_nodes() -> set[str]:
+    return {label for label, node in status()["nodes"].items() if node["voting"]}
 
 
 def command_line(pid: int) -> str:

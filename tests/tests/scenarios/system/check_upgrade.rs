@@ -53,6 +53,12 @@ async fn a_chain_that_never_raised_its_oldest_release_is_upgraded_and_rolled_bac
 }
 
 #[tokio::test]
+async fn a_real_chain_with_tokens_is_upgraded_while_validators_are_replaced() -> anyhow::Result<()>
+{
+    passes_with(&["--real", "tokens"]).await
+}
+
+#[tokio::test]
 async fn a_broken_program_fails_the_check_with_its_cause() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let broken = directory.path().join("axolotl");
