@@ -11,16 +11,14 @@ use std::{
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_old_chain::ChainCopy;
 use axolotl_service::{
+    audience::Audience,
     http_client::TlsTrust,
     http_url,
     origins::AllowedOrigins,
     outbound::{ProxySettings, ProxyUrl},
     refusals::RefusalRecorder,
     registry_urls::RegistryUrls,
-    rpc_access::{
-        AllowedMethods, ChainExposure, ExpectedClaims, JwtIssuer, RepublishingWarning, RpcAccess,
-        TokenFile,
-    },
+    rpc_access::{AllowedMethods, ExpectedClaims, JwtIssuer, RpcAccess, TokenFile},
     telemetry::{LogFormat, parse_filter},
     tls::ServerTls,
 };
@@ -31,9 +29,12 @@ use axolotl_settings::{
     },
     path::is_pipe,
     value,
+    without::Waiver,
 };
 use clap::{ArgAction, Args};
 use reqwest::Url;
+
+use crate::warnings::GatewayWarning;
 
 /// Default address of the registry.
 const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
@@ -119,7 +120,7 @@ pub struct GatewayArgs {
     #[arg(long, env = "RPC_CORS", default_value = "local", value_name = "ORIGINS", add = SecurityMark)]
     pub rpc_cors: AllowedOrigins,
     /// File with the token that clients must send as `Authorization: Bearer …`, or with lines of `NAME SECRET METHODS`; if
-    /// unset, no token is required. Reloaded without a restart.
+    /// unset, a real chain is served to this machine only. Reloaded without a restart.
     #[arg(
         id = "token",
         long = "token-file",
@@ -160,7 +161,7 @@ pub struct GatewayArgs {
     #[arg(long = "node-token-file", env = "RPC_TOKEN_FILE", value_name = "FILE")]
     #[arg(id = "node_token", add = InputFileMark::File, add = SecurityMark, add = NonEmptyMark)]
     pub node_token_file: Option<PathBuf>,
-    /// File with the registry's read token.
+    /// File with the registry's read token, which the gateway's own /status and /metrics then require too.
     #[arg(long = "read-token-file", env = "READ_TOKEN_FILE", value_name = "FILE", add = InputFileMark::File, add = SecurityMark)]
     #[arg(id = "read_token_file")]
     pub registry_read_token_file: Option<PathBuf>,
@@ -314,6 +315,8 @@ pub struct GatewayConfig {
     pub(crate) registry_urls: Option<RegistryUrls>,
     pub(crate) node_urls: Vec<String>,
     pub(crate) old_chain_history: Option<HistoryConfig>,
+    /// Whether the old blocks that `old_chain_history` lacks are given up.
+    pub(crate) is_old_history_waived: bool,
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) rpc_cors: AllowedOrigins,
     pub(crate) access: RpcAccess,
@@ -329,21 +332,6 @@ pub struct GatewayConfig {
     pub(crate) log_filter: String,
     /// How long the gateway goes on serving after it was asked to stop.
     pub(crate) serve_after_sigterm_for: Duration,
-}
-
-impl GatewayConfig {
-    /// Returns a warning if the gateway exposes a private chain without requiring a token.
-    pub(crate) fn republishing(&self) -> Option<RepublishingWarning> {
-        let nodes = Vec::from_iter(self.node_urls.iter().filter_map(|url| http_url::parse(url)));
-        let exposure = ChainExposure {
-            sends_token_upstream: self.node_token.is_some(),
-            upstream_urls: nodes.iter().collect(),
-            listen_address: self.listen_address.ip(),
-            client_access: &self.access,
-            token_setting_name: "GATEWAY_TOKEN_FILE",
-        };
-        exposure.republishing()
-    }
 }
 
 /// Reads the nodes' token file, and checks that the token which the gateway would send allows the
@@ -365,12 +353,18 @@ impl Service for GatewayArgs {
     type Config = GatewayConfig;
 
     fn warnings(config: &GatewayConfig) -> Vec<String> {
-        let republishing = config.republishing().map(|warning| warning.to_string());
         let history = config
             .old_chain_history
             .as_ref()
             .and_then(|history| history.url.warning());
-        republishing.into_iter().chain(history).collect()
+        Vec::from_iter(history)
+    }
+
+    fn missing_choices(config: &GatewayConfig) -> Vec<String> {
+        let lacks_credential = config
+            .access
+            .lacks_credential_at(config.listen_address.ip());
+        Vec::from_iter(lacks_credential.then(|| GatewayWarning::NoCredential.to_string()))
     }
 
     fn validate(
@@ -420,6 +414,7 @@ impl Service for GatewayArgs {
         }
 
         Some(GatewayConfig {
+            is_old_history_waived: self.without.has(Waiver::OldHistory),
             listen_address: SocketAddr::new(self.bind_addr, self.port),
             registry_urls: registry,
             node_urls: nodes,
@@ -446,6 +441,7 @@ impl Service for GatewayArgs {
                 jwt_issuer: faults.load("GATEWAY_JWT_PUBLIC_KEY_FILE", key_file, |file| {
                     JwtIssuer::open(file, expected_claims)
                 }),
+                audience: Audience::new(self.without.has(Waiver::Tokens), sources.is_in_compose),
                 allowed_methods: self.allowed_methods,
                 refusal_recorder: RefusalRecorder::default(),
             },

@@ -71,6 +71,8 @@ pub struct EmbeddedConfig {
     pub waits_for_finality: bool,
     /// The node of the old chain, if the operator has named one.
     pub old_chain_history_url: Option<HistoryUrl>,
+    /// Whether the old blocks that `old_chain_history_url` lacks are given up.
+    pub is_old_history_waived: bool,
     /// The CAs that are trusted for the old node, in addition to the system's.
     pub history_tls_trust: TlsTrust,
     /// The proxy on the way to the old node.
@@ -131,7 +133,7 @@ impl EmbeddedGateway {
             relay,
             GatewayParts {
                 // The follower's own status has this warning.
-                private_chain_exposure_warning: None,
+                read_token_file: None,
                 cors_origins: config.cors_origins,
                 access: config.access,
                 client_nonce_cache_ttl: config.client_nonce_cache_ttl,
@@ -139,6 +141,7 @@ impl EmbeddedGateway {
                 dev_accounts_mode: DevAccountsMode::Never,
                 connections,
                 history,
+                is_old_history_waived: config.is_old_history_waived,
             },
         );
 
@@ -239,7 +242,7 @@ fn add_local_node(relay: &Relay) {
 }
 
 /// Returns the source of the blocks below the origin: `HISTORY_URL` if it is set, or else the
-/// upstreams. Returns `None` if it is not set and the chain begins at block 0.
+/// upstreams. Returns `None` if it is not set, and there are no such blocks or they are given up.
 fn old_history(
     config: &EmbeddedConfig,
     connections: &Arc<ConnectionTable>,
@@ -257,6 +260,7 @@ fn old_history(
         };
         return OldChainHistory::new(
             &history_config,
+            config.is_old_history_waived,
             config.history_tls_trust.clone(),
             connections,
         )
@@ -266,7 +270,8 @@ fn old_history(
     let upstreams = Arc::clone(&config.fallback_history_upstreams);
     let of_upstreams =
         || OldChainHistory::of_upstreams(upstreams, max_answer_bytes, max_logs, connections);
-    Ok((!config.genesis_height.is_zero()).then(of_upstreams))
+    let needs_history = !config.genesis_height.is_zero() && !config.is_old_history_waived;
+    Ok(needs_history.then(of_upstreams))
 }
 
 /// Logs and counts the warnings about the old node and the certificate.

@@ -2,6 +2,7 @@
 
 use std::{
     ops::Deref,
+    path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -18,13 +19,14 @@ use axolotl_jsonrpc::{
     websocket::{PING_INTERVAL, SocketConfig, WebSocketServer},
 };
 use axolotl_service::{
+    audience::Audience,
     http_server::{
         BodyBudget, ConnectionLimits, ConnectionTable, share_of_open_files,
         websocket::WebSocketLimiter,
     },
     origins::AllowedOrigins,
     request_id::RequestId,
-    rpc_access::{AccessGrant, RepublishingWarning, RpcAccess},
+    rpc_access::{AccessGrant, RpcAccess},
 };
 use axolotl_shares::ClientPath;
 use bytes::Bytes;
@@ -41,7 +43,7 @@ use crate::{
     dev::{DevAccountSigner, DevWallet},
     finality::FinalityWait,
     freshness::FreshnessCheck,
-    history::OldChainHistory,
+    history::{OldChainHistory, plan::HistoryPlan},
     lookups, outbox,
     pending::{PendingFeed, PoolFilter},
     receipts::ReceiptWaiter,
@@ -90,22 +92,22 @@ pub(crate) struct Caller {
 pub(crate) struct GatewayParts {
     pub(crate) cors_origins: AllowedOrigins,
     pub(crate) access: RpcAccess,
-    pub(crate) private_chain_exposure_warning: Option<RepublishingWarning>,
+    pub(crate) read_token_file: Option<PathBuf>,
     pub(crate) client_nonce_cache_ttl: Duration,
     pub(crate) waits_for_finality: bool,
     pub(crate) dev_accounts_mode: DevAccountsMode,
     /// The client connections. A connection that leaves its answer unread is closed to free memory.
     pub(crate) connections: Arc<ConnectionTable>,
     pub(crate) history: Option<OldChainHistory>,
+    pub(crate) is_old_history_waived: bool,
 }
 
 /// Everything that requests share.
 pub(crate) struct SharedGatewayState {
     pub(crate) cors_origins: AllowedOrigins,
     pub(crate) access: RpcAccess,
-    /// Set if the gateway exposes a private chain without a token. This is not among the
-    /// `warnings`: a public gateway may be intended, and must not raise a permanent alert.
-    pub(crate) private_chain_exposure_warning: Option<RepublishingWarning>,
+    /// The file with the token for `/status` and `/metrics`. The registry may create it later.
+    pub(crate) read_token_file: Option<PathBuf>,
     pub(crate) connections: Arc<ConnectionTable>,
     pub(crate) body_budget: BodyBudget,
     pub(crate) websocket_server: WebSocketServer,
@@ -114,6 +116,8 @@ pub(crate) struct SharedGatewayState {
     pub(crate) block_reader: Arc<BlockReader>,
     pub(crate) pending_transaction_feed: Arc<PendingFeed>,
     pub(crate) history: Option<Arc<OldChainHistory>>,
+    /// Refuses unknown hashes on a moved chain whose old history is neither served nor given up.
+    missing_history: Option<OldChainHistory>,
     pub(crate) warnings: watch::Sender<Vec<GatewayWarning>>,
     /// Cancelled when the gateway shuts down.
     pub(crate) shutdown: CancellationToken,
@@ -152,18 +156,24 @@ impl Gateway {
             max_anonymous_per_address: total - total / 8,
         });
         let history = config.old_chain_history.as_ref().map(|history| {
-            OldChainHistory::new(history, config.tls_trust.clone(), Arc::clone(&connections))
+            OldChainHistory::new(
+                history,
+                config.is_old_history_waived,
+                config.tls_trust.clone(),
+                Arc::clone(&connections),
+            )
         });
 
         let parts = GatewayParts {
             cors_origins: config.rpc_cors.clone(),
             access: config.access.clone(),
-            private_chain_exposure_warning: config.republishing(),
+            read_token_file: config.registry_read_token_file.clone(),
             client_nonce_cache_ttl: config.client_nonce_cache_ttl,
             waits_for_finality: config.waits_for_finality,
             dev_accounts_mode: config.dev_accounts,
             connections,
             history: history.transpose()?,
+            is_old_history_waived: config.is_old_history_waived,
         };
         Ok(Self::assemble(Relay::new(client), parts))
     }
@@ -187,10 +197,14 @@ impl Gateway {
         });
         let blocks = BlockReader::new(relay.clone(), notifications);
 
+        let lacks_history = parts.history.is_none() && !parts.is_old_history_waived;
+        let missing_history =
+            lacks_history.then(|| OldChainHistory::missing(Arc::clone(&connections)));
+
         let shared = Arc::new(SharedGatewayState {
             cors_origins: parts.cors_origins,
             access: parts.access,
-            private_chain_exposure_warning: parts.private_chain_exposure_warning,
+            read_token_file: parts.read_token_file,
             body_budget: bodies,
             websocket_server: sockets,
             // Leave a quarter of the connections to HTTP.
@@ -202,6 +216,7 @@ impl Gateway {
             block_reader: blocks,
             pending_transaction_feed: PendingFeed::new(relay.clone(), budget(MAX_PENDING_BYTES)),
             history: parts.history.map(Arc::new),
+            missing_history,
             warnings: watch::Sender::default(),
             shutdown: closing,
             load_shedder: SharedShedder::new(),
@@ -218,6 +233,15 @@ impl Gateway {
     pub(crate) fn for_request(mut self, request: Option<&RequestId>) -> Self {
         self.relay.request_id = request.cloned();
         self
+    }
+
+    /// Returns who may call without a credential, by what the nodes have shown of the chain.
+    pub(crate) fn audience(&self) -> &Audience {
+        let client = &self.relay.client;
+        if client.knows_chain() {
+            self.access.audience.learn_chain(client.is_development());
+        }
+        &self.access.audience
     }
 
     /// Returns the signer of the development accounts, where it is enabled.
@@ -253,9 +277,12 @@ impl Gateway {
 
     /// Returns the old history, if a call may need it.
     pub(crate) fn history_for(&self, call: &ClientCall) -> Option<&OldChainHistory> {
-        self.history
-            .as_deref()
-            .filter(|_| OldChainHistory::concerns(&self.relay, call))
+        let plan = || OldChainHistory::plan(&self.relay, call);
+        match &self.missing_history {
+            // The nodes themselves refuse an old height.
+            Some(missing) => matches!(plan(), Some(HistoryPlan::Hash(_))).then_some(missing),
+            None => self.history.as_deref().filter(|_| plan().is_some()),
+        }
     }
 
     /// Answers a body.

@@ -16,7 +16,8 @@
 //! limits apply to old blocks too. The old node gets a new request with only the method and
 //! parameters of a listed read. It is trusted for blocks below the origin, and for nothing else.
 //!
-//! A follower without `HISTORY_URL` uses its upstreams as the old node, under the same rules.
+//! A follower without `HISTORY_URL` uses its upstreams as the old node, under the same rules. A
+//! gateway without it has no source, and so refuses every hash that this chain does not know.
 
 pub(crate) mod answer;
 mod index;
@@ -68,6 +69,8 @@ pub(crate) struct OldChainHistory {
     call_failure_signal: Notify,
     /// Whether the old node is a follower's upstream, which need not have any old block.
     is_served_by_upstreams: bool,
+    /// Whether the blocks before the first one of a copy are given up.
+    is_earlier_history_waived: bool,
 }
 
 /// What the old chain has under a hash.
@@ -81,6 +84,7 @@ enum OldChainMatch<'a> {
 impl OldChainHistory {
     pub(crate) fn new(
         config: &HistoryConfig,
+        is_earlier_history_waived: bool,
         trust: TlsTrust,
         connections: Arc<ConnectionTable>,
     ) -> reqwest::Result<Self> {
@@ -100,6 +104,7 @@ impl OldChainHistory {
             limits,
             call_failure_signal: Notify::new(),
             is_served_by_upstreams: false,
+            is_earlier_history_waived,
         })
     }
 
@@ -120,17 +125,23 @@ impl OldChainHistory {
             limits,
             call_failure_signal: Notify::new(),
             is_served_by_upstreams: true,
+            is_earlier_history_waived: false,
         }
     }
 
-    /// Returns whether a call may be about the old chain. Until a node has reported the origin, any
+    /// Returns an old history that nobody serves.
+    pub(crate) fn missing(connections: Arc<ConnectionTable>) -> Self {
+        Self::of_upstreams(Arc::new(Vec::new), 0, 0, connections)
+    }
+
+    /// Returns what a call may need from the old chain. Until a node has reported the origin, any
     /// height may belong to the old chain.
-    pub(crate) fn concerns(relay: &Relay, call: &ClientCall) -> bool {
+    pub(crate) fn plan(relay: &Relay, call: &ClientCall) -> Option<HistoryPlan> {
         let origin = relay
             .client
             .origin()
             .unwrap_or(Origin::at(Height(u64::MAX)));
-        HistoryPlan::of(call, origin).is_some()
+        HistoryPlan::of(call, origin)
     }
 
     /// Answers a call from the chain that it is about. `from_this_chain` answers the call from this
@@ -268,12 +279,30 @@ impl OldChainHistory {
             // A missing receipt may be a gap in the old node's data, which only the lookup of the
             // transaction below can show. An upstream has already made that lookup.
             if (is_transaction || self.is_served_by_upstreams) && result.is_null() {
-                return Ok(None);
+                return self.check_is_complete(&old, key).await.map(|()| None);
             }
         }
 
-        let height = old.height_of(key).await?;
-        Ok(height.map(|height| OldChainMatch::Block(old, height)))
+        match old.height_of(key).await? {
+            Some(height) => Ok(Some(OldChainMatch::Block(old, height))),
+            None => self.check_is_complete(&old, key).await.map(|()| None),
+        }
+    }
+
+    /// Refuses a hash that a copy does not know, if the old chain itself continued one that the copy
+    /// lacks.
+    async fn check_is_complete(
+        &self,
+        old: &OldNodeSession<'_>,
+        key: LookupHash,
+    ) -> Result<(), Refused> {
+        if self.is_earlier_history_waived {
+            return Ok(());
+        }
+        match old.first_copied_height().await? {
+            None | Some(0) => Ok(()),
+            Some(first_height) => Err(before_history(key, first_height)),
+        }
     }
 
     /// Forwards a call about the old block at `height`.
@@ -311,29 +340,30 @@ impl OldChainHistory {
     }
 }
 
-/// Answers a call about the old chain on a follower whose upstreams do not serve that chain. The
-/// follower's node refuses an old height itself. A call by hash is refused here, because the node
-/// would answer `null`, from which a payment system could conclude that it may pay again.
+/// Returns the refusal of an unknown hash that may belong to a block below `first_height`.
+fn before_history(key: LookupHash, first_height: u64) -> Refused {
+    let error = match key {
+        LookupHash::Block(hash) => RpcError::hash_before_history(&hash, first_height),
+        LookupHash::Transaction(hash) => RpcError::transaction_before_history(&hash, first_height),
+    };
+    error.into()
+}
+
+/// Answers a call about the old chain while nobody serves that chain. A node refuses an old height
+/// itself. A call by hash is refused here, because the node would answer `null`, from which a
+/// payment system could conclude that it may pay again.
 async fn answer_without_history(
     relay: &Relay,
     call: &ClientCall,
     seen: &HeadMark,
 ) -> Result<Reply, Refused> {
     let origin = relay.client.origin().unwrap_or_default();
-    let Some(HistoryPlan::Hash(LookupHash::Block(hash) | LookupHash::Transaction(hash))) =
-        HistoryPlan::of(call, origin)
-    else {
-        return Ok(relay
+    match HistoryPlan::of(call, origin) {
+        Some(HistoryPlan::Hash(key)) => Err(before_history(key, origin.height().0)),
+        _ => Ok(relay
             .relay(&call.raw_json, &NodeSelection::Read, seen)
-            .await);
-    };
-
-    let message = format!(
-        "{hash} is not known: this chain begins at block {}, and no upstream of this follower \
-         serves older blocks now; retry later, or set HISTORY_URL on the follower or its gateway",
-        origin.height()
-    );
-    Err(RpcError::server(message).because(BLOCK_NOT_HELD).into())
+            .await),
+    }
 }
 
 /// Returns whether the reply of this chain's nodes stands, whatever the old node has.

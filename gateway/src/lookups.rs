@@ -36,7 +36,6 @@ pub(crate) fn key_of(call: &ClientCall) -> Option<LookupHash> {
     };
 
     match &*call.method {
-        "axolotl_getReceiptProof" => first_hash().map(LookupHash::Transaction),
         "axolotl_getCommitCertificate" => first_hash().map(LookupHash::Block),
         _ => match HistoryPlan::of(call, HIGHEST_ORIGIN)? {
             HistoryPlan::Hash(key) => Some(key),

@@ -481,10 +481,10 @@ impl Service for NodeArgs {
         Some(Config {
             is_old_history_waived: self
                 .without
-                .has(axolotl_settings::without::Waiver::OldHistory),
+                .has(Waiver::OldHistory),
             trusts_operator: self
                 .without
-                .has(axolotl_settings::without::Waiver::ByzantineModel),
+                .has(Waiver::ByzantineModel),
             serves_followers: self
                 .follow
                 .should_serve_followers

@@ -125,6 +125,27 @@ impl RpcError {
         Self::new(ErrorKind::Server, message)
     }
 
+    /// Creates the answer for an unknown hash that may belong to a block below `first_height`, where
+    /// the known history begins. `null` would tell a payment system that it may pay again.
+    pub fn hash_before_history(hash: &B256, first_height: u64) -> Self {
+        let message = format!(
+            "{hash} is not known: it may be from before block {first_height}, and older blocks are not served here now; ask a \
+             gateway or follower whose HISTORY_URL has them, or set WITHOUT=old-history if they are given up"
+        );
+        Self::server(message).because(crate::reasons::BLOCK_NOT_HELD)
+    }
+
+    /// Creates [`Self::hash_before_history`] for a transaction. It begins with geth's text, on which
+    /// clients keep polling for a transaction that has not reached the pool yet.
+    pub fn transaction_before_history(hash: &B256, first_height: u64) -> Self {
+        let mut error = Self::hash_before_history(hash, first_height);
+        error.message = format!(
+            "transaction indexing is in progress or incomplete: {}",
+            error.message
+        );
+        error
+    }
+
     /// Creates an error of the kind [`ErrorKind::Timeout`].
     pub fn timeout(message: String) -> Self {
         Self::new(ErrorKind::Timeout, message)
@@ -212,6 +233,15 @@ impl RpcError {
     pub fn because(mut self, reason: &'static str) -> Self {
         self.data = Some(ErrorData::Reason(reason));
         self
+    }
+
+    /// Returns the code of the reason, if the error has one.
+    pub fn reason(&self) -> Option<&str> {
+        match &self.data {
+            Some(ErrorData::Reason(reason)) => Some(reason),
+            Some(ErrorData::Relayed(reason)) => Some(reason),
+            _ => None,
+        }
     }
 
     /// Adds the id of the request to an internal error, as `{"request": …}` in `data`.

@@ -1,18 +1,23 @@
 //! Reads parts of files, and writes files that appear whole or not at all.
 
 use std::{
-    fs::{self, File},
+    fs::{self, File, Permissions},
     io::{BufWriter, Write},
-    os::unix::fs::FileExt,
+    os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown},
     path::{Path, PathBuf},
 };
 
-use axolotl_files::{At, FileError, sync_dir};
+use axolotl_files::{At, FileError, remove_if_exists, sync_dir};
 
-use crate::ChainCopyError;
+use crate::{ChainCopyError, manifest::MANIFEST};
 
 /// Extension of a file that is still being written.
 pub(crate) const PARTIAL_EXTENSION: &str = "partial";
+
+/// Mode of the files of a new copy.
+const PRIVATE_MODE: u32 = 0o600;
+/// The permission by which an operator lets a gateway that runs as another user read a copy.
+const GROUP_READ: u32 = 0o040;
 
 /// A finished file.
 pub(crate) struct SealedFile {
@@ -54,8 +59,8 @@ impl SealedFile {
     }
 }
 
-/// A file that is being written under a temporary name. Its mode follows the umask, because the
-/// gateway that reads it usually runs as another user.
+/// A file that is being written under a temporary name. It is private, except that it gets the
+/// manifest's owner and group: a gateway that was given the copy must go on reading it as it grows.
 pub(crate) struct PartialFile {
     writer: BufWriter<File>,
     path: PathBuf,
@@ -66,7 +71,24 @@ impl PartialFile {
     /// Creates `<kind>.partial`, overwriting any such file that an interrupted run has left.
     pub(crate) fn create(directory: &Path, kind: &str) -> Result<Self, FileError> {
         let path = directory.join(kind).with_extension(PARTIAL_EXTENSION);
-        let file = File::create(&path).at("create", &path)?;
+        remove_if_exists(&path)?;
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(PRIVATE_MODE)
+            .open(&path)
+            .at("create", &path)?;
+
+        // Only root can change the owner, and a file of another group must stay private.
+        if let Ok(manifest) = fs::metadata(directory.join(MANIFEST)) {
+            let _ = fchown(&file, Some(manifest.uid()), None);
+            if fchown(&file, None, Some(manifest.gid())).is_ok() {
+                let mode = PRIVATE_MODE | (manifest.mode() & GROUP_READ);
+                file.set_permissions(Permissions::from_mode(mode))
+                    .at("set the mode of", &path)?;
+            }
+        }
+
         Ok(Self {
             writer: BufWriter::new(file),
             path,

@@ -9,7 +9,7 @@ use std::{
 };
 
 use alloy_primitives::B256;
-use axolotl_files::{At, remove_if_exists};
+use axolotl_files::{At, create_private_dir, remove_if_exists};
 
 use crate::{
     ChainCopy, ChainCopyError, ProvenBlock,
@@ -43,7 +43,7 @@ impl ChainCopyWriter {
     /// # Errors
     /// When the directory has other files or another writer, or its copy is incomplete.
     pub fn open(directory: &Path, chain_id: u64) -> Result<Self, ChainCopyError> {
-        fs::create_dir_all(directory).at("create", directory)?;
+        create_private_dir(directory)?;
         let lock = File::open(directory).at("open", directory)?;
         lock.try_lock()
             .map_err(|_| ChainCopyError::Locked(directory.to_owned()))?;

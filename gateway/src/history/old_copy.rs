@@ -80,6 +80,12 @@ impl OldChainCopy {
             .await
     }
 
+    /// Returns the height of the first block, unless there is none.
+    pub(super) async fn first_height(self: &Arc<Self>) -> Result<Option<u64>, HistoryFault> {
+        self.blocking(|this| Ok(this.open()?.heights().map(|heights| *heights.start())))
+            .await
+    }
+
     /// Answers a call as the old node did. The inner error is about the call.
     pub(super) async fn call(
         self: &Arc<Self>,

@@ -319,6 +319,15 @@ impl OldNodeSession<'_> {
         Ok(block.map(|block| block.hash))
     }
 
+    /// Returns the height of the source's first block, if the source is a copy. A server that lacks
+    /// early blocks refuses unknown hashes itself.
+    pub(super) async fn first_copied_height(&self) -> Result<Option<u64>, HistoryFault> {
+        match &self.source {
+            OldChainSource::Server(_) => Ok(None),
+            OldChainSource::Copy(copy) => copy.first_height().await,
+        }
+    }
+
     /// Returns whether the source is a gateway or follower of this chain. Its blocks after the last
     /// old one are then ours, and no sign that the old chain still runs.
     pub(super) async fn serves_this_chain(&self) -> Result<bool, HistoryFault> {

@@ -82,7 +82,8 @@ fn subject(method: &str) -> Option<BlockSelectorKind> {
         // A fee history that ends in this chain is cut off at the origin, because sending a
         // transaction must not depend on the old node.
         "eth_feeHistory" | "eth_getTransactionCount" => BlockSelectorKind::Block(1),
-        "debug_getRawTransaction"
+        "axolotl_getReceiptProof"
+        | "debug_getRawTransaction"
         | "debug_traceTransaction"
         | "eth_getRawTransactionByHash"
         | "eth_getTransactionByHash"

@@ -52,6 +52,35 @@ async fn until_warned(client: &Client, code: &str) {
 }
 
 #[tokio::test]
+async fn without_history_url_only_a_pooled_hash_gets_null_until_the_history_is_given_up() {
+    for (is_waived, expected) in [(false, json!("block_not_held")), (true, Value::Null)] {
+        let new = Server::start(NEW);
+        let pooled = B256::repeat_byte(8);
+        new.ledger().pooled = Some(pooled);
+        let client = Client::with(&[&new.node], |config| {
+            config.is_old_history_waived = is_waived;
+        })
+        .await;
+
+        for method in [
+            RECEIPT,
+            "eth_getTransactionByHash",
+            "eth_getBlockReceipts",
+            "axolotl_getReceiptProof",
+        ] {
+            let old = json!([canonical(LAST)]);
+            assert_eq!(outcome(&client, method, old).await, expected, "{method}");
+        }
+        assert_eq!(
+            outcome(&client, RECEIPT, json!([pooled])).await,
+            Value::Null
+        );
+        let recent = canonical(HEAD);
+        assert_eq!(outcome(&client, RECEIPT, json!([recent])).await, recent);
+    }
+}
+
+#[tokio::test]
 async fn each_block_comes_from_its_own_chain() {
     let (client, _old, _new) = moved(&[]).await;
     assert!(client.gateway.relay.nodes.all()[0].holds_all());

@@ -32,6 +32,8 @@ pub(super) struct Caller {
     /// Whether the [front](crate::front) makes the call. If so, the front has already checked the
     /// client's method.
     pub(super) is_from_front: bool,
+    /// Whether a gateway makes the call. It looks for an unknown hash in the old history itself.
+    pub(super) is_from_gateway: bool,
 }
 
 /// The context of one JSON-RPC call, through which handlers reach the chain, txpool and limits.

@@ -14,6 +14,7 @@ use std::{
 use alloy_primitives::{Address, B256, Bytes, U64, keccak256};
 use alloy_rpc_types_eth::Transaction;
 use axolotl_jsonrpc::methods::{MethodRouting, routing};
+use axolotl_jsonrpc::reasons::BLOCK_NOT_HELD;
 use axolotl_ledger::Tx;
 use axolotl_shares::ClientPath;
 use futures::future::BoxFuture;
@@ -216,7 +217,13 @@ impl Forwarder {
 pub(super) async fn pooled(rpc: &RpcCall, hash: B256) -> Result<Option<Tx>, RpcError> {
     match &rpc.forwarder {
         None => Ok(rpc.context.txpool.get(&hash)),
-        Some(forwarder) => forwarder.pending_transaction(rpc, hash).await,
+        Some(forwarder) => match forwarder.pending_transaction(rpc, hash).await {
+            // The upstream has searched its pool, and lacks the old history. This follower may have it.
+            Err(error) if rpc.origin_height() > 0 && error.reason() == Some(BLOCK_NOT_HELD) => {
+                Ok(None)
+            }
+            found => found,
+        },
     }
 }
 

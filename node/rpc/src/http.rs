@@ -9,7 +9,10 @@ use std::{
 };
 
 use alloy_primitives::Bytes;
-use axolotl_common::registry_api::{BLOCKS_PATH, SNAPSHOT_PATH};
+use axolotl_common::{
+    head_mark::HEAD_HEADER,
+    registry_api::{BLOCKS_PATH, SNAPSHOT_PATH},
+};
 use axolotl_jsonrpc::{merged::MERGED_HEADER, methods::routing};
 use axolotl_pages::explorer;
 use axolotl_service::{
@@ -203,8 +206,25 @@ async fn admit(
 
     // People who open the address in a browser have no token.
     let is_visit = request.method().is_safe() && !is_requested(headers);
-    if is_visit && !access.is_open() {
+    let audience_check = access
+        .audience
+        .check_behind_gateway(request.extensions(), headers);
+    if is_visit && (!access.is_open() || audience_check.is_err()) {
         return greeting(&rpc, headers);
+    }
+
+    if access.is_open()
+        && let Err(excluded) = audience_check
+    {
+        let reason = Unauthorized::Missing.code();
+        access
+            .refusal_recorder
+            .record(reason, Requester::from_address(address));
+
+        let error = RpcError::invalid_request(excluded.explain("RPC_TOKEN_FILE")).because(reason);
+        let mut refusal = refuse(excluded.status(), error);
+        challenge(refusal.headers_mut());
+        return refusal;
     }
 
     if !is_visit && let Some(refusal) = refuse_unlisted_origin(&rpc, headers) {
@@ -240,6 +260,15 @@ fn client_of(connection: Option<&Connection>, headers: &HeaderMap) -> ClientPath
     ClientPath::of_request(address, headers.get_all(FORWARDED_FOR))
 }
 
+/// Returns whether a request has the headers of a gateway, of this release or an earlier one. A
+/// client behind a proxy may send the first two as well, but it names its agent or accepts gzip.
+fn is_gateway(headers: &HeaderMap) -> bool {
+    headers.contains_key(HEAD_HEADER)
+        && headers.contains_key(FORWARDED_FOR)
+        && !headers.contains_key(header::USER_AGENT)
+        && !headers.contains_key(header::ACCEPT_ENCODING)
+}
+
 /// Answers one GET: with a WebSocket, or with a text for people.
 async fn greet(
     State(rpc): State<Arc<RpcServerState>>,
@@ -265,6 +294,7 @@ async fn greet(
         access_grant: grant,
         request_id: request.extensions().get().cloned(),
         wants_short_answers: false,
+        is_from_gateway: false,
         is_from_front: false,
     };
     let socket = RpcWebSocket { rpc, caller };
@@ -293,6 +323,7 @@ async fn handle(
     let client = client_of(connection.as_deref(), request.headers());
     let wants_status_feed = is_minimal && status_feed::is_accepted(request.headers());
     let request_id = request.extensions().get::<RequestId>().cloned();
+    let is_from_gateway = is_gateway(request.headers());
     let is_merged = request.headers().contains_key(MERGED_HEADER);
     // Reading the body consumes the request. Only a front needs the headers after that.
     let headers = rpc.front.get().map(|_| request.headers().clone());
@@ -311,6 +342,7 @@ async fn handle(
     let caller = Caller {
         request_id,
         wants_short_answers: is_minimal,
+        is_from_gateway,
         is_from_front: false,
         client,
         subscriber: None,

@@ -28,6 +28,7 @@
 //! Deviations from geth: `safe` and `finalized` are `latest`, since every visible block is final;
 //! `pending` is `latest` but for nonces; state is kept as far back as the node's settings say.
 
+mod abandoned;
 mod block_stream;
 mod by_address;
 mod call;
@@ -73,7 +74,8 @@ use std::{
 use axolotl_chain::Chain;
 use axolotl_common::SignedRecord;
 use axolotl_common::{
-    Appointment, Approval, Hash, Height, PublicKey, registry_api::NodeSelfStatus,
+    Appointment, Approval, Hash, Height, PublicKey, abandonment::Abandonment,
+    registry_api::NodeSelfStatus,
 };
 use axolotl_ledger::Tx;
 use axolotl_service::{
@@ -227,6 +229,12 @@ pub trait NodeHandle: Send + Sync {
     /// meant to hold.
     fn lacks_history(&self) -> bool;
 
+    /// Returns whether the operator has given up the blocks below the origin, so that an unknown
+    /// hash gets `null`.
+    fn is_old_history_waived(&self) -> bool {
+        false
+    }
+
     /// Returns the planned records that wait for a block.
     fn waiting_records(&self) -> Vec<Arc<SignedRecord>> {
         Vec::new()
@@ -257,6 +265,11 @@ pub trait NodeHandle: Send + Sync {
 
     /// Returns the upstream of a follower.
     fn upstream(&self) -> Option<Arc<dyn Upstream>> {
+        None
+    }
+
+    /// Returns why this node's blocks do not count as final, if that is proven.
+    fn abandonment(&self) -> Option<Abandonment> {
         None
     }
 

@@ -11,7 +11,7 @@ use axolotl_common::{CommitCertificate, Height};
 use axolotl_jsonrpc::reasons::{BLOCK_NOT_HELD, STATE_NOT_HELD};
 use axolotl_ledger::{Account, FlatState, StateError, state::account_key};
 
-use super::{RpcServerState, error::RpcError, params::BlockParam};
+use super::{RpcServerState, call::RpcCall, error::RpcError, params::BlockParam};
 
 /// geth's message for a lookup while its transaction index is incomplete. On this message, web3.py
 /// keeps waiting for a receipt.
@@ -72,7 +72,7 @@ impl RpcServerState {
     }
 
     /// Returns the height of a block, or `None` if the block is unknown or above the head.
-    pub(super) fn height(&self, block: BlockParam) -> Result<Option<u64>, RpcError> {
+    fn held_height(&self, block: BlockParam) -> Result<Option<u64>, RpcError> {
         let head = self.head_height();
         let height = match block {
             BlockParam::Latest | BlockParam::Pending => Some(head),
@@ -82,6 +82,14 @@ impl RpcServerState {
             }
             BlockParam::Hash(hash) => self.height_of(&hash)?,
         };
+
+        // An abandoned node knows neither the chain's head, nor which hashes the chain lacks.
+        match (height, block) {
+            (None, _) | (_, BlockParam::Latest | BlockParam::Pending) => {
+                self.check_not_abandoned()?
+            }
+            (Some(height), _) => self.check_branch(height)?,
+        }
         Ok(height.filter(|height| *height <= head))
     }
 
@@ -133,6 +141,7 @@ impl RpcServerState {
         height: u64,
         read: impl FnOnce(&Chain, Height) -> Result<Option<T>, StorageError>,
     ) -> Result<Option<T>, RpcError> {
+        self.check_branch(height)?;
         if height > self.head_height() {
             return Ok(None);
         }
@@ -178,14 +187,6 @@ impl RpcServerState {
         }
     }
 
-    /// Returns a block, or `None` if it is unknown or above the head.
-    pub(super) fn block(&self, block: BlockParam) -> Result<Option<Arc<StoredBlock>>, RpcError> {
-        match self.height(block)? {
-            Some(height) => self.block_at(height),
-            None => Ok(None),
-        }
-    }
-
     /// Returns the heights and indexes at which a final transaction may be. Reads no block.
     pub(super) fn possible_positions(&self, hash: &B256) -> Result<Vec<(Height, usize)>, RpcError> {
         let mut positions = self
@@ -195,6 +196,9 @@ impl RpcServerState {
             .map_err(RpcError::internal)?;
         let head = self.head_height();
         positions.retain(|(height, _)| height.0 <= head);
+        for (height, _) in &positions {
+            self.check_branch(height.0)?;
+        }
         Ok(positions)
     }
 
@@ -213,6 +217,7 @@ impl RpcServerState {
             .map_err(block_read_error)?
         {
             TransactionLookup::Found(block, index) => {
+                self.check_branch(block.header().number)?;
                 let is_visible = block.header().number <= self.head_height();
                 Ok(is_visible.then_some((block, index)))
             }
@@ -221,52 +226,12 @@ impl RpcServerState {
         }
     }
 
-    /// Looks up a transaction for a client. Unlike with [`Self::final_transaction`], `None` means
-    /// that the transaction is pending or does not exist, never that it awaits backfill.
-    pub(super) fn read_transaction(
-        &self,
-        hash: &B256,
-    ) -> Result<Option<(BlockReader, usize)>, RpcError> {
-        self.unless_indexing(hash, || self.final_transaction(hash))
-    }
-
-    /// Looks up a transaction like [`Self::read_transaction`], and returns its height and index.
-    pub(super) fn find_transaction(&self, hash: &B256) -> Result<Option<(u64, usize)>, RpcError> {
-        let found = self.read_transaction(hash)?;
-        Ok(found.map(|(block, index)| (block.header().number, index)))
-    }
-
-    /// Runs the lookup of a transaction.
-    ///
-    /// # Errors
-    /// When the hash is unknown, and may be that of a transaction in a block which this node has
-    /// yet to backfill. The txpool is checked first, so that a client never gets this error while
-    /// it polls for a transaction that it sent here.
-    pub(super) fn unless_indexing<T>(
-        &self,
-        hash: &B256,
-        look_up: impl FnOnce() -> Result<Option<T>, RpcError>,
-    ) -> Result<Option<T>, RpcError> {
-        // Check the backfill and the txpool before the lookup. A transaction leaves the txpool only
-        // after its block is stored, so in this order it cannot be missed in both places.
-        let is_recently_submitted = || match &self.forwarder {
-            Some(forwarder) => forwarder.has_sent(hash),
-            None => self.context.txpool.knows(hash),
-        };
-        let may_be_missing = self.context.node.lacks_history() && !is_recently_submitted();
-
-        match look_up()? {
-            None if may_be_missing => {
-                Err(RpcError::server(INDEXING_MESSAGE.to_owned()).because(BLOCK_NOT_HELD))
-            }
-            found => Ok(found),
-        }
-    }
-
     /// Returns the state after a block, which must exist and be recent. Unlike [`Self::view`], this
     /// reads no block, because that would hold up the other clients of the same thread.
     pub(super) fn state(&self, block: BlockParam) -> Result<Arc<dyn FlatState>, RpcError> {
-        let height = self.height(block)?.ok_or_else(|| unknown_block(block))?;
+        let height = self
+            .held_height(block)?
+            .ok_or_else(|| unknown_block(block))?;
         let is_block_held =
             height == self.origin_height() || height >= self.chain().oldest_block().0;
         let state = self.chain().state(Height(height));
@@ -282,7 +247,9 @@ impl RpcServerState {
     /// Returns the header and state of a block, which must exist and be recent.
     pub(super) fn view(&self, block: BlockParam) -> Result<BlockStateView, RpcError> {
         let head = self.chain().head();
-        let height = self.height(block)?.ok_or_else(|| unknown_block(block))?;
+        let height = self
+            .held_height(block)?
+            .ok_or_else(|| unknown_block(block))?;
 
         // Most calls are about the head, whose header is in memory, so they need not read a block.
         let header = if height == head.header.number {
@@ -309,6 +276,91 @@ impl RpcServerState {
         match self.chain().state(Height(view.height)) {
             Err(why) => state_unavailable_error(why),
             Ok(_) => RpcError::internal(cause),
+        }
+    }
+}
+
+/// The lookups whose `None` becomes a client's `null`.
+impl RpcCall {
+    /// Returns whether an unknown hash may belong to the chain that this one continues, and the
+    /// caller would not find that out. A gateway takes `null` as its cue to ask the old history.
+    fn lacks_old_history(&self) -> bool {
+        let asks_old_history = self.caller.is_from_gateway || self.caller.is_from_front;
+        self.origin_height() > 0 && !asks_old_history && !self.context.node.is_old_history_waived()
+    }
+
+    /// Returns the height of a block, or `None` if the block is unknown or above the head.
+    ///
+    /// # Errors
+    /// When the block is below the origin, or its hash is unknown and may be that of a missing block.
+    pub(super) fn height(&self, block: BlockParam) -> Result<Option<u64>, RpcError> {
+        match (self.held_height(block)?, block) {
+            (None, BlockParam::Hash(hash)) if self.lacks_old_history() => {
+                Err(RpcError::hash_before_history(&hash, self.origin_height()))
+            }
+            (height, _) => Ok(height),
+        }
+    }
+
+    /// Returns a block, or `None` if it is unknown or above the head.
+    pub(super) fn block(&self, block: BlockParam) -> Result<Option<Arc<StoredBlock>>, RpcError> {
+        match self.height(block)? {
+            Some(height) => self.block_at(height),
+            None => Ok(None),
+        }
+    }
+
+    /// Looks up a transaction for a client. Unlike with [`Self::final_transaction`], `None` means
+    /// that the transaction is pending or does not exist, never that its block is missing.
+    pub(super) fn read_transaction(
+        &self,
+        hash: &B256,
+    ) -> Result<Option<(BlockReader, usize)>, RpcError> {
+        self.unless_indexing(hash, || self.final_transaction(hash))
+    }
+
+    /// Looks up a transaction like [`Self::read_transaction`], and returns its height and index.
+    pub(super) fn find_transaction(&self, hash: &B256) -> Result<Option<(u64, usize)>, RpcError> {
+        let found = self.read_transaction(hash)?;
+        Ok(found.map(|(block, index)| (block.header().number, index)))
+    }
+
+    /// Runs the lookup of a transaction.
+    ///
+    /// # Errors
+    /// When the hash is unknown, and may be that of a transaction in a block which this node has
+    /// yet to backfill, or below the origin. The txpool is checked first, so that a client never
+    /// gets this error while it polls for a transaction that it sent here.
+    pub(super) fn unless_indexing<T>(
+        &self,
+        hash: &B256,
+        look_up: impl FnOnce() -> Result<Option<T>, RpcError>,
+    ) -> Result<Option<T>, RpcError> {
+        // Check the backfill and the txpool before the lookup. A transaction leaves the txpool only
+        // after its block is stored, so in this order it cannot be missed in both places.
+        let is_recently_submitted = || match &self.forwarder {
+            Some(forwarder) => forwarder.has_sent(hash),
+            None => self.context.txpool.knows(hash),
+        };
+        let is_backfilling = self.context.node.lacks_history();
+        let is_before_origin_possible = self.lacks_old_history();
+        let may_be_missing =
+            (is_backfilling || is_before_origin_possible) && !is_recently_submitted();
+
+        let found = look_up()?;
+        if found.is_none() {
+            // The transaction may be in a block of the timeline that continues the chain.
+            self.check_not_abandoned()?;
+        }
+
+        match found {
+            None if may_be_missing && is_backfilling => {
+                Err(RpcError::server(INDEXING_MESSAGE.to_owned()).because(BLOCK_NOT_HELD))
+            }
+            None if may_be_missing && self.context.txpool.dropped(hash).is_none() => Err(
+                RpcError::transaction_before_history(hash, self.origin_height()),
+            ),
+            found => Ok(found),
         }
     }
 }

@@ -3,7 +3,8 @@
 use std::{path::PathBuf, sync::Arc};
 
 use axolotl_common::{
-    Appointment, Approval, Hash, Height, PublicKey, SignedRecord, registry_api::NodeSelfStatus,
+    Appointment, Approval, Hash, Height, PublicKey, SignedRecord, abandonment::Abandonment,
+    registry_api::NodeSelfStatus,
 };
 use axolotl_engine::transactions::TransactionGossip;
 use axolotl_ledger::Tx;
@@ -21,6 +22,7 @@ pub(super) struct RpcNode {
     pub(super) transaction_gossip: TransactionGossip,
     pub(super) authority: Option<ObeyedAuthority>,
     pub(super) serves_followers: bool,
+    pub(super) is_old_history_waived: bool,
 }
 
 impl NodeHandle for RpcNode {
@@ -46,6 +48,10 @@ impl NodeHandle for RpcNode {
 
     fn lacks_history(&self) -> bool {
         self.node.lacks_history()
+    }
+
+    fn is_old_history_waived(&self) -> bool {
+        self.is_old_history_waived
     }
 
     fn waiting_records(&self) -> Vec<Arc<SignedRecord>> {
@@ -81,6 +87,10 @@ impl NodeHandle for RpcNode {
         Some(Arc::new(UpstreamForwarder::new(
             self.node.follower.clone()?,
         )))
+    }
+
+    fn abandonment(&self) -> Option<Abandonment> {
+        self.node.abandonment()
     }
 
     fn abandoning_record(&self) -> Option<Arc<SignedRecord>> {

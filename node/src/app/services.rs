@@ -20,6 +20,7 @@ use super::{
 };
 use crate::{
     backfill,
+    branch::BranchEvidence,
     catch_up::CatchUpEstimator,
     config::Config,
     follow, hang,
@@ -65,7 +66,7 @@ impl Services {
             HistoryRetention::open(config.block_retention, Arc::clone(data));
         let node = Arc::new(assemble_node(
             config, listeners, storage, consensus, history,
-        ));
+        )?);
         let node = || Arc::clone(&node);
 
         let registry = listeners.registry.as_ref();
@@ -286,11 +287,12 @@ fn assemble_node(
     storage: &Storage,
     consensus: &PeerComponents,
     history: HistoryRetention,
-) -> Node {
+) -> anyhow::Result<Node> {
     let data = &storage.data_dir;
     let meters = &consensus.instrumentation;
 
-    Node {
+    Ok(Node {
+        branch_evidence: BranchEvidence::open(data)?,
         label: watch::Sender::new(storage.node_id.clone()),
         volume_id: data.volume_id(),
         incarnation: data.incarnation(),
@@ -322,5 +324,5 @@ fn assemble_node(
         ),
         commit_meter: meters.engine.commits().clone(),
         follower: listeners.follower.clone(),
-    }
+    })
 }

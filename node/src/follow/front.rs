@@ -60,6 +60,7 @@ pub(crate) fn front(
         client_nonce_cache_ttl: settings.client_nonce_cache_time,
         waits_for_finality: settings.should_sends_await_finality,
         old_chain_history_url: settings.pre_genesis_history_url.clone(),
+        is_old_history_waived: config.is_old_history_waived,
         history_tls_trust: settings.tls_trust.clone(),
         history_proxy: settings.proxy_settings.clone(),
         fallback_history_upstreams: Arc::new(move || usable_upstreams(&follower)),

@@ -82,6 +82,7 @@ class Chain:
             template = template or json.loads(self.run("genesis", "template", "--chain-id", 4242, "--dev"))
             if origin:
                 template |= {"number": hex(origin), "parentHash": "0x" + "01" * 32}
+                settings = {"WITHOUT": "old-history"} | (settings or {})
             if edit:
                 edit(template)
             (self.directory / "template.json").write_text(json.dumps(template))

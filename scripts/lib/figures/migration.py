@@ -92,7 +92,7 @@ def migration(chain: Chain) -> Iterator[tuple[str, float]]:
         dump.write('{"accounts":{')
         dump.writelines(f'{"," if number else ""}"{address(number)}":{{"balance":"1"}}' for number in range(blocks * BLOCK_TRANSACTIONS))
         dump.write("}}")
-    expected, peak = measured_import(chain, "--state", "state.json", "--chain-id", "4242")
+    expected, peak = measured_import(chain, "--state", "state.json", "--restart-heights", "--chain-id", "4242")
     yield "Import from a file, peak RSS, MB", peak
     for reader in ("debug_accountRange", "trace_replayBlockTransactions"):
         with OldNode(blocks, expected["root"], reader) as node:

@@ -43,7 +43,7 @@ class TokenNode(OldNode):
             dump.write(f'{{"{SENDER}":{{"nonce":{self.transfers()}}},"{TOKEN}":{{"code":"{CODE}","storage":{{')
             dump.writelines(f'"0x{holder(number)}":"{self.transfers() // self.holders:#x}",' for number in range(self.holders))
             dump.write(f'"{SENDER}":"{SUPPLY - self.transfers():#x}"}}}}}}')
-        self.root = measured_import(chain, "--state", "state.json", "--chain-id", "4242")[0]["root"]
+        self.root = measured_import(chain, "--state", "state.json", "--restart-heights", "--chain-id", "4242")[0]["root"]
 
     def block(self, number: int, is_full: bool) -> dict[str, Any]:
         nonces = range(max(number - 1, 0) * BLOCK_TRANSACTIONS, number * BLOCK_TRANSACTIONS)

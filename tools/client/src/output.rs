@@ -64,6 +64,18 @@ fn escape_controls(json: &str) -> String {
     escaped
 }
 
+/// Returns `text` as one argument of a shell command, quoted if necessary.
+pub fn quoted(text: &str) -> String {
+    let is_shell_safe = text
+        .chars()
+        .all(|c| c.is_alphanumeric() || "/._-".contains(c));
+    if is_shell_safe {
+        text.to_owned()
+    } else {
+        format!("'{}'", text.replace('\'', r"'\''"))
+    }
+}
+
 /// Writes a line to standard error; errors are ignored.
 pub fn note(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{text}");

@@ -24,37 +24,40 @@ mod reader;
 mod receipts;
 mod replay;
 mod report;
+pub(crate) mod template_state;
 #[cfg(test)]
 mod tests;
 mod transitions;
 mod translate;
 
 use std::{
-    fs::{self, File},
+    fs::{self, File, OpenOptions},
     io::{self, BufWriter, Cursor, ErrorKind, Read, Write},
     mem,
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
 };
 
-use alloy_primitives::{Address, B256};
+use alloy_primitives::Address;
 use anyhow::{Context, anyhow, bail, ensure};
 use axolotl_client::{
     options::{self, OutputArgs, WalletArgs},
-    output::{self, UsageError},
+    output::{self, UsageError, quoted},
 };
 use axolotl_ledger::{
     ChainSpec, TemplateFile, amount::Amount, permissions::PERMISSIONS_ADDRESS,
     standard_contracts::StandardContractSelection,
 };
 use axolotl_service::user_file;
+use axolotl_settings::without::{Waiver, Without};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish};
 use serde_json::{Value, json};
 
 use self::{
-    accounts::{AccountCollector, OldStateEntry, StateImportFault, TemplateWriter},
+    accounts::{AccountCollector, StateImportFault, TemplateWriter},
     download::OldStateDownload,
     fields::{SettingFault, UntranslatedSettings},
     heights::OldChainAncestry,
@@ -72,6 +75,8 @@ use super::{
 const MAX_BLOCKS_FILE_BYTES: u64 = 64 << 20;
 /// Room for the first line of a dump, also in UTF-16.
 const FIRST_LINE_BYTES: u64 = 1 << 10;
+/// Mode of the template, which holds the chain's whole state.
+const TEMPLATE_MODE: u32 = 0o600;
 
 /// Arguments of `axolotl genesis import`.
 #[derive(Args, Clone, Debug)]
@@ -93,13 +98,21 @@ pub struct ImportArgs {
         conflicts_with = "state"
     )]
     old_node_url: Option<String>,
-    /// Continue the old block numbers after the block of --state. Axolotl's dumps name that block. For others, BLOCKS is the
-    /// URL of an old node, or a file with the responses to `eth_getBlockByNumber` for the last 256 blocks.
+    /// Continue the old block numbers after the block of --state, which is the default for Axolotl's dumps. For others, BLOCKS
+    /// is the URL of an old node, or a file with the responses to `eth_getBlockByNumber` for the last 256 blocks.
     #[arg(long = "keep-heights", value_name = "BLOCKS", require_equals = true)]
     #[arg(id = "keep_heights")]
     keep_heights_with_block_source: Option<Option<String>>,
+    /// Begin at block 0 with the accounts of --state. This breaks contracts that store block numbers.
+    #[arg(
+        id = "restart_heights",
+        long = "restart-heights",
+        requires = "state",
+        conflicts_with = "keep_heights"
+    )]
+    should_restart_heights: bool,
     /// Copy the old node's blocks and receipts into this directory, which then serves as HISTORY_URL in the node's place. A
-    /// later import into the same directory adds only the new blocks.
+    /// later import into the same directory adds only the new blocks, also those of a chain that continues the copied one.
     #[arg(id = "history", long = "history", value_name = "DIR")]
     old_blocks_output_dir: Option<PathBuf>,
     /// File with the JSON-RPC token of the old node, if it requires one.
@@ -147,6 +160,8 @@ pub struct ImportArgs {
     /// enforce those contracts.
     #[arg(long, conflicts_with = "account_rules")]
     ignore_permissioning: bool,
+    #[command(flatten)]
+    without: Without,
     #[command(flatten)]
     parameters: ParameterArgs,
     #[command(flatten)]
@@ -213,21 +228,21 @@ impl ImportArgs {
             .map(Some)
     }
 
-    /// Reads the blocks that `--keep-heights` names for a dump.
+    /// Reads the blocks that `--keep-heights` names for a dump, or else the one that the dump names.
     fn ancestry(
         &self,
         node: Option<&OldNode>,
         dump: &mut InputFile<'_>,
     ) -> anyhow::Result<Option<OldChainAncestry>> {
         Ok(Some(match (&self.keep_heights_with_block_source, node) {
-            (None, _) => return Ok(None),
-            (Some(_), Some(node)) => node.ancestry(self.last_old_block)?,
+            _ if self.should_restart_heights => return Ok(None),
+            (_, Some(node)) => node.ancestry(self.last_old_block)?,
             (Some(Some(file)), None) => {
                 let text = axolotl_client::read_file(Path::new(file), MAX_BLOCKS_FILE_BYTES)?;
                 OldChainAncestry::of_file(&text, self.last_old_block)
                     .with_context(|| file.clone())?
             }
-            (Some(None), None) => {
+            (None | Some(None), None) => {
                 OldChainAncestry::of_dump(&dump.peek(FIRST_LINE_BYTES)?, self.last_old_block)
                     .with_context(|| dump.name.clone())?
             }
@@ -392,26 +407,45 @@ pub(super) fn run(args: &ImportArgs) -> anyhow::Result<()> {
 
     output::print(&report.to_string())?;
     warn_of(&warnings);
-    output::note(&format!(
-        "\n{}",
-        args.offline.next_step(out, report.chain_id)
-    ));
-
-    let remember = "into chain.env, and start with `--config chain.env`. `axolotl up` remembers that file, but no variables";
-    match (&report.history, report.old_head) {
-        (Some(copy), _) => output::note(&format!(
-            "To serve the old blocks, write HISTORY_URL={} {remember}. Back that directory up, and run `axolotl genesis \
-             verify` before you delete the old node",
-            copy.directory
-        )),
-        (None, Some(head)) => output::note(&format!(
-            "To serve the blocks up to {}, keep a node of the old chain running, write the gateway's HISTORY_URL=URL \
-             {remember}. With --history, the import copies those blocks instead",
-            head.number
-        )),
-        (None, None) => {}
-    }
+    output::note(&format!("\n{}", next_step(args, &report)));
     Ok(())
+}
+
+/// Returns how to start the imported chain, with its old history if it keeps the heights.
+fn next_step(args: &ImportArgs, report: &ImportReport) -> String {
+    let template = &args.template_output_file;
+    let plain_start = args.offline.next_step(template, report.chain_id);
+    let Some(head) = report.old_head else {
+        return plain_start;
+    };
+
+    // The old node's URL may hold a secret, and the gateway may reach that node by another.
+    let (source, advice) = match &report.history {
+        Some(copy) => (
+            copy.directory.as_str(),
+            "Only you can read that directory: give it to the gateway's user, which is 65532 in containers. Back it up, and run \
+             `axolotl genesis verify` before you delete the old node",
+        ),
+        None => (
+            "OLD_NODE_URL",
+            "Replace OLD_NODE_URL, and keep that node running; with --history, the import copies its blocks instead. If no node \
+             is left, write WITHOUT=old-history in place of that setting",
+        ),
+    };
+    let setting = quoted(&format!("HISTORY_URL={source}"));
+
+    if !args.offline.owners.is_empty() {
+        return format!(
+            "{plain_start}. Every gateway needs {setting} for the blocks up to {}. {advice}",
+            head.number
+        );
+    }
+    let file = quoted(&template.display().to_string());
+    format!(
+        "{file} is the genesis of chain {}, which continues after block {}. Start it with\n\n  echo {setting} >> \
+         chain.env && axolotl up --genesis {file} --config chain.env\n\n{advice}. For several machines, see docs/production.md",
+        report.chain_id, head.number
+    )
 }
 
 /// Writes the template, and returns the report and the warnings.
@@ -453,10 +487,11 @@ fn import(args: &ImportArgs) -> anyhow::Result<(ImportReport, Vec<String>)> {
         node.check_synced()?;
     }
 
+    let is_old_history_waived = args.without.has(Waiver::OldHistory);
     let mut copier = node
         .as_ref()
         .zip(args.old_blocks_output_dir.as_deref())
-        .map(|(node, directory)| HistoryCopier::open(node, directory))
+        .map(|(node, directory)| HistoryCopier::open(node, directory, is_old_history_waived))
         .transpose()?;
     if let Some(dump) = &mut dump
         && let Some(ancestry) = args.ancestry(node.as_ref(), dump)?
@@ -512,17 +547,27 @@ fn import(args: &ImportArgs) -> anyhow::Result<(ImportReport, Vec<String>)> {
         outcome
     } else {
         let partial = out.with_added_extension("partial");
-        let file = File::create_new(&partial).map_err(|error| match error.kind() {
-            ErrorKind::AlreadyExists => anyhow!(
-                "{} exists: another import is running, or was interrupted; remove it",
-                partial.display()
-            ),
-            _ => anyhow::Error::new(error).context(cannot_write()),
-        })?;
+        let file = template_file_options()
+            .create_new(true)
+            .open(&partial)
+            .map_err(|error| match error.kind() {
+                ErrorKind::AlreadyExists => anyhow!(
+                    "{} exists: another import is running, or was interrupted; remove it",
+                    partial.display()
+                ),
+                _ => anyhow::Error::new(error).context(cannot_write()),
+            })?;
         write_template(genesis, dump, &options, &scratch, file, &progress)
             .and_then(|report| publish(&partial, report))
             .inspect_err(|_| drop(fs::remove_file(&partial)))
     }
+}
+
+/// Returns the options for writing a template that only its owner can read.
+fn template_file_options() -> OpenOptions {
+    let mut options = File::options();
+    options.write(true).mode(TEMPLATE_MODE);
+    options
 }
 
 /// Runs [`convert`], and syncs the file.
@@ -677,26 +722,6 @@ fn convert(
 
     writer.finish(&settings)?;
     Ok(report)
-}
-
-/// Visits each account of a template, and then each of its slots.
-pub(crate) fn for_each_key(
-    template: &Path,
-    progress: &ProgressBar,
-    mut visit: impl FnMut(Address, Option<B256>),
-) -> anyhow::Result<()> {
-    let mut input = InputFile::open(template)?;
-    let mut accounts = AccountCollector::new(&std::env::temp_dir());
-    reader::read_genesis(input.text(progress), &mut accounts, false)
-        .map_err(|error| in_file(error, Some(&input.name)))?;
-
-    accounts.for_each(|entry| {
-        match entry {
-            OldStateEntry::Account(account) => visit(account.address, None),
-            OldStateEntry::Slot(address, slot, _) => visit(address, Some(slot)),
-        }
-        Ok(())
-    })
 }
 
 /// Adds the name of the file, if there is one, to an error.

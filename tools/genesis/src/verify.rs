@@ -23,6 +23,7 @@ use axolotl_client::{
 };
 use axolotl_old_chain::ChainCopy;
 use axolotl_service::user_file;
+use axolotl_settings::without::{Waiver, Without};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish};
 use serde::{Deserialize, Serialize};
@@ -35,8 +36,9 @@ use self::{
 use crate::{
     FindChain,
     import::{
-        begin_progress_step, for_each_key,
+        begin_progress_step,
         old_node::{ConnectionArgs, OldNode},
+        template_state::for_each_key,
     },
 };
 
@@ -68,8 +70,8 @@ pub struct VerifyArgs {
     )]
     #[arg(id = "from_rpc_token_file")]
     old_node_token_file: Option<PathBuf>,
-    /// The imported template, from which accounts and slots are drawn too. Without it, only the accounts of the sampled
-    /// transactions and the first slots of their contracts are compared.
+    /// The imported template, from which accounts and slots are drawn too. It stands in for the new chain's first
+    /// state once that has expired. Without it, only the accounts of the sampled transactions and their first slots are compared.
     #[arg(
         id = "genesis",
         long = "genesis",
@@ -81,6 +83,8 @@ pub struct VerifyArgs {
     #[arg(long = "samples", default_value = "100", value_name = "COUNT", value_parser = user_file::value::number)]
     #[arg(id = "samples")]
     samples_per_kind: u64,
+    #[command(flatten)]
+    without: Without,
     #[command(flatten)]
     connection: ConnectionArgs,
     #[command(flatten)]
@@ -170,7 +174,14 @@ fn verify(
     };
     let mut busy_heights = RandomSample::new(samples);
     if let Some(directory) = &args.history_copy_to_verify {
-        let verified = verify_copy(directory, report.old_head, &mut busy_heights, progress);
+        let is_waived = args.without.has(Waiver::OldHistory);
+        let verified = verify_copy(
+            directory,
+            report.old_head,
+            is_waived,
+            &mut busy_heights,
+            progress,
+        );
         report.history =
             Some(verified.context("the copy is not a complete history of this chain")?);
     }
@@ -187,7 +198,7 @@ fn verify(
                 .is_some()
                 .then_some(busy_heights),
         )?;
-        comparison.compare_state()?;
+        comparison.compare_state(args.imported_template_file.as_deref())?;
 
         report.compared = Some(comparison.compared_counts);
         report.differences = comparison.differences;
@@ -221,6 +232,7 @@ fn last_old_block(new: &OldNode) -> anyhow::Result<LastOldBlock> {
 fn verify_copy(
     directory: &Path,
     last: LastOldBlock,
+    is_earlier_chain_waived: bool,
     busy_heights: &mut RandomSample<u64>,
     progress: &ProgressBar,
 ) -> anyhow::Result<VerifiedHistoryCopy> {
@@ -236,6 +248,13 @@ fn verify_copy(
     );
 
     let heights = copy.heights().unwrap_or(0..=0);
+    ensure!(
+        *heights.start() == 0 || is_earlier_chain_waived,
+        "it begins at block {}, and lacks the earlier chain that the old one continues; import again with a duplicate of that \
+         chain's copy as --history, or give those blocks up with --without old-history",
+        heights.start()
+    );
+
     begin_progress_step(
         progress,
         "verifying the copy",

@@ -19,6 +19,7 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail, ensure};
+pub(crate) use axolotl_client::output::quoted;
 use axolotl_client::output::{self, UsageError};
 use axolotl_common::{NodeId, genesis::GenesisDocument};
 use axolotl_files::read_if_exists;
@@ -100,18 +101,6 @@ fn canonical(path: &Path) -> io::Result<PathBuf> {
         }
     }
     Ok(resolved)
-}
-
-/// Returns `text` as one argument of a shell command, quoted if necessary.
-pub(crate) fn quoted(text: &str) -> String {
-    let is_shell_safe = text
-        .chars()
-        .all(|c| c.is_alphanumeric() || "/._-".contains(c));
-    if is_shell_safe {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
 }
 
 /// Explains a failed write, with the remedy that fits its cause.

@@ -7,7 +7,6 @@ use axolotl_common::{
     genesis::{DEV_ACCOUNTS, is_development_chain},
     registry_api::StatusResponse,
 };
-use axolotl_settings::Role;
 use serde_json::{Value, json};
 
 use super::{StartupOptions, ready::progress};
@@ -28,21 +27,6 @@ pub(super) struct ReadyChain {
 impl ReadyChain {
     /// Prints the chain in the format that `args` ask for. `location_row` says where it runs.
     pub(super) fn print(&self, args: &StartupOptions, location_row: &str) -> anyhow::Result<()> {
-        let has_history_url = args
-            .role_settings
-            .text(Role::Gateway, "HISTORY_URL")
-            .is_some();
-        let lacks_earlier_blocks = !has_history_url && !self.status.genesis_height.is_zero();
-
-        // A restore gets no such note, because it also takes settings from its backup.
-        if self.has_started_anything && !args.is_restore && lacks_earlier_blocks {
-            output::note(&format!(
-                "Note: without HISTORY_URL, blocks and receipts before block {} are not served. Put it in a file for --config, \
-                 which later starts remember, and restart the chain (docs/migration.md).",
-                self.status.genesis_height.height().0
-            ));
-        }
-
         if args.output.json {
             output::print_json(&self.document())
         } else if args.is_silent {

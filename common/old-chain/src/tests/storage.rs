@@ -1,3 +1,5 @@
+use std::os::unix::fs::PermissionsExt;
+
 use alloy_primitives::keccak256;
 
 use super::*;
@@ -14,6 +16,25 @@ fn files(directory: &Path) -> Vec<std::path::PathBuf> {
     let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     paths
+}
+
+#[test]
+fn a_copy_is_private_but_stays_readable_by_a_group_that_was_given_it() {
+    let parent = tempfile::tempdir().unwrap();
+    let directory = parent.path().join("history");
+    let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    let all_have = |wanted: u32| files(&directory).iter().all(|path| mode(path) == wanted);
+
+    let mut chain = SampleChain::default();
+    write(&directory, &grow(&mut chain, 5, 2));
+    assert_eq!(mode(&directory), 0o700);
+    assert!(all_have(0o600));
+
+    for path in files(&directory) {
+        fs::set_permissions(path, fs::Permissions::from_mode(0o640)).unwrap();
+    }
+    write(&directory, &grow(&mut chain, 5, 2));
+    assert!(all_have(0o640));
 }
 
 #[test]

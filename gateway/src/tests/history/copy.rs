@@ -21,6 +21,10 @@ struct Moved {
 impl Moved {
     /// Starts the gateway with the first `copied` blocks in its directory.
     async fn start(copied: usize) -> Self {
+        Self::start_with(copied, false).await
+    }
+
+    async fn start_with(copied: usize, is_earlier_history_waived: bool) -> Self {
         let mut chain = SampleChain::default();
         chain.next_height = LAST - 9;
         let blocks: Vec<_> = (0..10).map(|_| chain.next_block(2)).collect();
@@ -32,6 +36,7 @@ impl Moved {
         let given = GatewayArgs::from_flags(&["--history-url", directory.path().to_str().unwrap()]);
         let client = Client::with(&[&new.node], |config| {
             config.old_chain_history = given.unwrap().old_chain_history;
+            config.is_old_history_waived = is_earlier_history_waived;
         })
         .await;
         Self {
@@ -71,6 +76,21 @@ fn append(directory: &TempDir, blocks: &[SampleBlock]) {
 }
 
 #[tokio::test]
+async fn a_copy_that_begins_above_block_0_refuses_unknown_hashes_until_the_rest_is_given_up() {
+    for (is_waived, expected) in [(false, json!("block_not_held")), (true, Value::Null)] {
+        let moved = Moved::start_with(10, is_waived).await;
+        for method in [RECEIPT, "eth_getTransactionByHash", "eth_getBlockReceipts"] {
+            let unknown = json!([B256::repeat_byte(0xee)]);
+            assert_eq!(
+                outcome(&moved.client, method, unknown).await,
+                expected,
+                "{method}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_file_copy_of_the_old_chain_serves_blocks_receipts_and_logs_but_no_state() {
     let moved = Moved::start(10).await;
     let ask = |method, params| outcome(&moved.client, method, params);
@@ -83,10 +103,6 @@ async fn a_file_copy_of_the_old_chain_serves_blocks_receipts_and_logs_but_no_sta
     );
     assert_eq!(ask("eth_getBlockByHash", json!([hash, false])).await, *hash);
     assert_eq!(moved.receipt().await, block.receipts[1]);
-    assert_eq!(
-        ask(RECEIPT, json!([B256::repeat_byte(0xee)])).await,
-        Value::Null
-    );
     let past_the_end = json!([hex(LAST), "0x2"]);
     assert_eq!(
         ask("eth_getTransactionByBlockNumberAndIndex", past_the_end).await,

@@ -8,12 +8,11 @@ use axolotl_chain::StoredBlock;
 use axolotl_ledger::block::ethereum_encoding;
 
 use crate::{
-    Answer, RpcServerState, call::RpcCall, error::RpcError, eth::blocks::check_receipts_held,
-    params::BlockParam,
+    Answer, call::RpcCall, error::RpcError, eth::blocks::check_receipts_held, params::BlockParam,
 };
 
 /// Returns the block that a `debug` method names. These methods treat an unknown block as an error.
-pub(super) fn block(rpc: &RpcServerState, block: BlockParam) -> Result<Arc<StoredBlock>, RpcError> {
+pub(super) fn block(rpc: &RpcCall, block: BlockParam) -> Result<Arc<StoredBlock>, RpcError> {
     rpc.block(block)?.ok_or_else(|| match block {
         BlockParam::Hash(hash) => rpc.not_found(format!("block {hash} not found")),
         BlockParam::Number(number) => RpcError::server(format!("block #{number} not found")),

@@ -263,10 +263,7 @@ fn trace_error(
 }
 
 /// Returns the block of a transaction that is to be traced, and its index there.
-pub(crate) fn locate(
-    rpc: &RpcServerState,
-    hash: &B256,
-) -> Result<(Arc<StoredBlock>, usize), RpcError> {
+pub(crate) fn locate(rpc: &RpcCall, hash: &B256) -> Result<(Arc<StoredBlock>, usize), RpcError> {
     let found = rpc.find_transaction(hash)?;
     let (height, index) = found.ok_or_else(|| rpc.not_found("transaction not found".into()))?;
     Ok((raw::block(rpc, BlockParam::Number(height))?, index))

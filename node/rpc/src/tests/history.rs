@@ -13,6 +13,32 @@ const OF_TRANSACTIONS: [&str; 6] = [
 ];
 
 #[tokio::test]
+async fn above_an_origin_an_unknown_hash_is_null_only_for_a_gateway() {
+    let options = StorageOptions::default();
+    let fixture = Fixture::at_origin(RpcLimits::default(), options, json!({}), 0x12d);
+    let rpc = fixture.rpc();
+    let unknown = json!([B256::repeat_byte(9)]);
+    let gateway = Caller {
+        is_from_gateway: true,
+        ..Caller::default()
+    };
+
+    let of_blocks = ["eth_getHeaderByHash", "eth_getBlockReceipts"];
+    for method in OF_TRANSACTIONS.into_iter().chain(of_blocks) {
+        let error = call(&rpc, method, unknown.clone()).await.unwrap_err();
+        assert_eq!(error.reason(), Some("block_not_held"), "{method}");
+
+        let answer = call_from(&rpc, gateway.clone(), method, unknown.clone()).await;
+        assert_eq!(answer.unwrap(), Value::Null, "{method}");
+    }
+
+    let target = TxKind::Call(Address::repeat_byte(7));
+    let waiting = send(&rpc, &fixture.sign(target, 1, Bytes::new())).await;
+    let receipt = ok(&rpc, "eth_getTransactionReceipt", json!([waiting])).await;
+    assert_eq!(receipt, Value::Null);
+}
+
+#[tokio::test]
 async fn an_unknown_transaction_gives_an_error_instead_of_null_while_history_is_incomplete() {
     let fixture = Fixture::new(RpcLimits::default());
     let rpc = fixture.rpc();

@@ -35,8 +35,9 @@ async fn a_chain_with_contracts_is_dumped_and_imported_to_the_same_root() -> any
     machine.type_in("down").await?;
     let dumped: Value = machine.type_in(&dump).await?.parse()?;
 
-    let import =
-        format!("genesis import {DATA}/genesis.json --state state.jsonl --out new.json --json");
+    let import = format!(
+        "genesis import {DATA}/genesis.json --state state.jsonl --restart-heights --out new.json --json"
+    );
     let imported: Value = machine.type_in(&import).await?.parse()?;
     ensure!(imported["state"]["root_checked"] == true);
     ensure!(imported["state"]["root"] == dumped["state_root"]);

@@ -82,6 +82,9 @@ async fn a_chain_older_than_its_state_history_is_imported_and_a_rehearsal_is_con
     machine.type_in("down").await?;
 
     machine.home.set_file_name("new");
+    machine
+        .variables
+        .push(("WITHOUT".into(), "old-history".into()));
     let (_, new) = machine
         .up(&["--nodes", "1", "--genesis", "new.json"])
         .await?;

@@ -1,5 +1,6 @@
 //! A chain moves in with its heights and its history. The old chain is one of ours, and goes on making empty blocks.
 
+mod completeness;
 mod dao;
 mod retiring;
 
@@ -30,6 +31,8 @@ use super::{
 
 const OLD_DATA: &str = "chain/nodes/node1/data";
 const COPY: &str = "history";
+/// Gives up what precedes an old chain that itself begins above block 0.
+const NO_EARLIER_CHAIN: &str = "WITHOUT=old-history";
 
 /// Where the import reads the state.
 pub(super) enum Source {
@@ -62,7 +65,9 @@ impl Migration {
         files::set_origin(&mut template, old_origin);
         template["axolotl"]["timing"] = json!({ "minBlockIntervalMs": 0 });
         fs::write(old.path("old.json"), template.to_string())?;
-        let history = old.up("", "--nodes 1 --genesis old.json").await?;
+        let history = old
+            .up(NO_EARLIER_CHAIN, "--nodes 1 --genesis old.json")
+            .await?;
         let mut dao = Dao::deploy(&history).await?;
         let mut recorded = Vec::new();
         for (method, params) in dao.queries()? {
@@ -81,11 +86,13 @@ impl Migration {
                 old.run("down").await?;
                 old.run(&format!("snapshot dump --data-dir {OLD_DATA} state.jsonl"))
                     .await?;
-                old.run("up --detach").await?;
+                old.up(NO_EARLIER_CHAIN, "").await?;
                 "--state state.jsonl --keep-heights".to_owned()
             }
         };
-        let import = format!("genesis import {OLD_DATA}/genesis.json {flags} --out new.json");
+        let waiver = if old_origin > 0 { NO_EARLIER_CHAIN } else { "" };
+        let import =
+            format!("{waiver} genesis import {OLD_DATA}/genesis.json {flags} --out new.json");
         let report = old.json(&import).await?;
         ensure!(report["state"]["root_checked"] == true, "{report}");
         let origin = number(&report["old_head"], "number")? + 1;
@@ -95,7 +102,8 @@ impl Migration {
             .as_str()
             .unwrap_or(&old_url)
             .to_owned();
-        let settings = format!("{TO_DIRECTORY} SERVE_FOLLOWERS=true HISTORY_URL={history_url}");
+        let settings =
+            format!("{TO_DIRECTORY} SERVE_FOLLOWERS=true {waiver} HISTORY_URL={history_url}");
         dao.app.rpc = new
             .up(&settings, &format!("--nodes {nodes} --genesis new.json"))
             .await?;
@@ -197,7 +205,7 @@ impl Migration {
     async fn interrupt_history(&mut self) -> anyhow::Result<()> {
         self.stop_old_node().await?;
         self.check_without_old_node().await?;
-        self.old.run("up --detach").await.map(drop)
+        self.old.up(NO_EARLIER_CHAIN, "").await.map(drop)
     }
 
     /// Checks that old data gets an error while the old node is down, and that the new chain works.
@@ -288,19 +296,16 @@ async fn a_chain_migrated_from_a_dump_at_a_large_height_gives_the_same_answers_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn up_warns_of_development_keys_and_missing_history() -> anyhow::Result<()> {
+async fn up_warns_of_development_keys() -> anyhow::Result<()> {
     let shell = Shell::new()?;
     let mut template = files::dev_template();
     files::set_origin(&mut template, HIGH_ORIGIN);
     template["axolotl"]["development"] = json!(true);
     fs::write(shell.path("new.json"), template.to_string())?;
     let (started, _, said) = shell
-        .output("up --detach --nodes 1 --genesis new.json")
+        .output("WITHOUT=old-history up --detach --nodes 1 --genesis new.json")
         .await?;
-    ensure!(
-        started && said.contains("Everybody knows") && said.contains("without HISTORY_URL"),
-        "{said}"
-    );
+    ensure!(started && said.contains("Everybody knows"), "{said}");
     shell.0.finish().await
 }
 

@@ -101,7 +101,10 @@ async fn receipt_proofs_verify_across_validator_replacement_and_recovery_with_a_
     files::enlarge_template(&mut template);
     fs::write(shell.path("chain.json"), template.to_string())?;
     let gateway = shell
-        .up(TO_DIRECTORY, "--nodes 4 --genesis chain.json")
+        .up(
+            &format!("{TO_DIRECTORY} WITHOUT=old-history"),
+            "--nodes 4 --genesis chain.json",
+        )
         .await?;
     let founders = voters(&shell, 4, &[]).await?;
     let first = load::transact(&gateway, 0, START).await?;

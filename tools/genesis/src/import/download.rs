@@ -434,7 +434,14 @@ impl<'a> OldStateDownload<'a> {
             name: format!("the state of block {}", target(options).head.number),
             ..InputFile::open(dump)?
         };
-        let file = File::create(self.template_path()).at("create", &self.template_path())?;
+
+        // A file that an interrupted import has left would keep its mode.
+        let path = self.template_path();
+        axolotl_files::remove_if_exists(&path)?;
+        let file = super::template_file_options()
+            .create_new(true)
+            .open(&path)
+            .at("create", &path)?;
         let genesis = self.open_genesis()?;
         let scratch = self.directory.path();
         write_template(genesis, Some(dump), options, scratch, file, self.progress)

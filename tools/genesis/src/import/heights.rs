@@ -35,7 +35,8 @@ const MAX_SHOWN_TIME: u64 = 253_402_300_799;
 pub(super) enum KeepHeightsFault {
     #[error(
         "the dump does not name its block; pass --keep-heights=URL with a node of the old chain, or --keep-heights=FILE with \
-         its last {BLOCKHASH_WINDOW} blocks"
+         its last {BLOCKHASH_WINDOW} blocks. Or pass --restart-heights to begin at block 0, which breaks contracts that store \
+         block numbers"
     )]
     Unnamed,
     #[error("the dump is of block {0}; omit --at-block")]
@@ -63,7 +64,7 @@ pub(super) enum KeepHeightsFault {
 pub(super) struct OldBlock {
     number: U64,
     pub(super) hash: B256,
-    parent_hash: B256,
+    pub(super) parent_hash: B256,
     state_root: B256,
     timestamp: U64,
     gas_limit: Option<U256>,

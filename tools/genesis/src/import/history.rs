@@ -1,12 +1,14 @@
 //! `--history`: copies the old blocks and receipts, so that the old node can be switched off.
 //!
 //! The copy grows from its last block, so a rehearsal does the bulk, and the import during the
-//! freeze adds only the blocks since then.
+//! freeze adds only the blocks since then. It also grows across an origin: when a chain moves again,
+//! its blocks are appended to the copy of the chain that it continued.
 
 #[cfg(test)]
 mod tests;
 
 use std::{
+    cmp::Ordering,
     ops::RangeInclusive,
     path::{self, Path, PathBuf},
     time::{Duration, Instant},
@@ -63,6 +65,11 @@ pub(super) enum HistoryCopyFault {
         .0.display()
     )]
     OtherChain(PathBuf),
+    #[error(
+        "the copy would begin at block {0}, and lack the earlier chain that the old one continues; name a duplicate of that \
+         chain's copy with --history, which the import extends, or give those blocks up with --without old-history"
+    )]
+    LacksEarlierChain(u64),
 }
 
 /// What a copy has, for the report.
@@ -79,6 +86,8 @@ pub(super) struct HistoryCopySummary {
 /// Extends the copy in a directory with the blocks of a node.
 pub(super) struct HistoryCopier<'a> {
     node: &'a OldNode,
+    /// The height of the node's first block.
+    node_origin: u64,
     directory: PathBuf,
     writer: ChainCopyWriter,
     /// Whether `eth_getBlockReceipts` is worth a try. GoQuorum and older releases lack it.
@@ -88,18 +97,29 @@ pub(super) struct HistoryCopier<'a> {
 impl<'a> HistoryCopier<'a> {
     /// Opens or creates the copy. What can be checked without copying is checked now, since the
     /// download of the state comes first, and may take hours.
-    pub(super) fn open(node: &'a OldNode, directory: &Path) -> anyhow::Result<Self> {
+    pub(super) fn open(
+        node: &'a OldNode,
+        directory: &Path,
+        is_earlier_chain_waived: bool,
+    ) -> anyhow::Result<Self> {
         let number = node.height()?;
         let head: Value = node.get("eth_getBlockByNumber", &json!([U64::from(number), false]))?;
         check_block_hash(&head).map_err(|fault| HistoryCopyFault::OtherEngine { number, fault })?;
 
         let copier = Self {
             node,
+            node_origin: node.origin()?,
             directory: path::absolute(directory)?,
             writer: ChainCopyWriter::open(directory, node.chain_id)?,
             may_support_block_receipts: true,
         };
         copier.common_height(number)?;
+
+        let copied_heights = copier.writer.committed().heights();
+        let first_height = copied_heights.map_or(copier.node_origin, |heights| *heights.start());
+        if first_height > 0 && !is_earlier_chain_waived {
+            return Err(HistoryCopyFault::LacksEarlierChain(first_height).into());
+        }
         Ok(copier)
     }
 
@@ -112,10 +132,7 @@ impl<'a> HistoryCopier<'a> {
         if let Some(common) = self.common_height(head.number)? {
             self.writer.rewind(common)?;
         }
-        let next_height = match self.writer.next_height() {
-            Some(height) => height,
-            None => self.node.origin()?,
-        };
+        let next_height = self.writer.next_height().unwrap_or(self.node_origin);
         let added_blocks = (head.number + 1).saturating_sub(next_height);
 
         // Commit even after a failure: the blocks before it are proven, so the next run keeps them.
@@ -151,6 +168,21 @@ impl<'a> HistoryCopier<'a> {
             let is_comparable = heights.contains(&height) && height <= head;
             anyhow::Ok(is_comparable && self.node.has_block(height, copy.hash_at(height)?)?)
         };
+
+        // The node cannot supply the blocks below its origin again, so such a copy is never rewound.
+        // Hashes link the two chains, whose IDs may differ.
+        if *heights.start() < self.node_origin {
+            let last = head.min(*heights.end());
+            let is_continued = match (last + 1).cmp(&self.node_origin) {
+                Ordering::Less => false,
+                Ordering::Equal => self.node.parent_hash(last + 1)? == copy.hash_at(last)?,
+                Ordering::Greater => agrees_at(last)?,
+            };
+            if !is_continued {
+                return Err(HistoryCopyFault::OtherChain(self.directory.clone()).into());
+            }
+            return Ok(None);
+        }
 
         let has_same_chain_id = copy.chain_id() == self.node.chain_id;
         if has_same_chain_id && agrees_at(head.min(*heights.end()))? {

@@ -307,6 +307,12 @@ impl OldNode {
         Ok(block.is_some_and(|block| block.hash == hash))
     }
 
+    /// Returns the hash of a block's parent, which the node itself may lack.
+    pub(super) fn parent_hash(&self, number: u64) -> anyhow::Result<B256> {
+        let block: OldBlock = self.get(GET_BLOCK, &json!([U64::from(number), false]))?;
+        Ok(block.parent_hash)
+    }
+
     /// Returns whether the node still serves the state of a block. After pruning, clients answer
     /// with an error or `null`.
     pub(crate) fn has_state(&self, height: u64) -> anyhow::Result<bool> {

@@ -142,7 +142,7 @@ pub(super) enum FieldDeviationReason {
     NodePermissioning,
     #[error(
         "this contract uses vote checkpoints; if it has any by block number, mints, delegated transfers and votes fail until \
-         the old height returns; --keep-heights prevents that"
+         the old height returns; keeping the heights prevents that"
     )]
     VoteCheckpoints,
     #[error(

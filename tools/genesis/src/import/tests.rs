@@ -785,6 +785,7 @@ fn a_refused_import_leaves_no_file_and_replaces_none() {
         "--chain-id=5",
         "--state",
         &path("dump"),
+        "--restart-heights",
         "--out",
         &path("chain.json"),
     ];

@@ -1,10 +1,10 @@
 //! Makes the same calls to the old node and to the new chain, and notes where the answers differ.
 
-use std::{collections::BTreeSet, fmt, mem};
+use std::{collections::BTreeSet, fmt, mem, path::Path};
 
 use alloy_eips::eip2935::HISTORY_STORAGE_ADDRESS;
 use alloy_primitives::{Address, B256, U64, U256};
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use axolotl_ledger::{
     forks::FORKS_ADDRESS, permissions::PERMISSIONS_ADDRESS,
     standard_contracts::StandardContractSelection,
@@ -21,6 +21,7 @@ use super::{
 use crate::import::{
     begin_progress_step,
     old_node::{OldNode, is_unsupported},
+    template_state::{StateKey, TemplateState},
 };
 
 /// How many blocks per sample are searched for transactions, if there is no copy of the history.
@@ -260,24 +261,18 @@ impl<'a> ChainComparison<'a> {
         Ok(())
     }
 
-    /// Compares accounts and slots after the last old block with those of the new genesis.
-    pub(super) fn compare_state(&mut self) -> anyhow::Result<()> {
-        let chains = [
-            ("the old node", self.old_chain_node, self.last_old_height),
-            (
-                "the new chain",
-                self.new_chain_node,
-                self.last_old_height + 1,
-            ),
-        ];
-        for (name, node, height) in chains {
-            if !node.has_state(height)? {
-                self.warnings.push(format!(
-                    "no account or slot was compared, because {name} no longer has the state of block {height}"
-                ));
-                return Ok(());
-            }
-        }
+    /// Compares accounts and slots after the last old block with those of the new genesis. Once the
+    /// new chain has dropped that state, they are read from `template`.
+    ///
+    /// # Errors
+    /// When no account can be compared.
+    pub(super) fn compare_state(&mut self, template: Option<&Path>) -> anyhow::Result<()> {
+        let last = self.last_old_height;
+        ensure!(
+            self.old_chain_node.has_state(last)?,
+            "no account can be compared, because the old node no longer has the state of block {last}; name a node that has it, \
+             or omit --from-rpc to verify only a copy"
+        );
 
         let take_items = |sample: &mut RandomSample<Address>| {
             mem::replace(sample, RandomSample::new(0)).into_items()
@@ -290,13 +285,41 @@ impl<'a> ChainComparison<'a> {
             .into_items()
             .collect();
 
+        ensure!(
+            !accounts.is_empty(),
+            "no account can be compared, because no sample names one; add --genesis with the imported template"
+        );
+
+        let first_slots = |address: Address| {
+            (0..FIRST_SLOTS).map(move |slot| (address, B256::with_last_byte(slot)))
+        };
+        let from_file = if self.new_chain_node.has_state(last + 1)? {
+            None
+        } else {
+            let of_accounts = accounts.iter().flat_map(|&address| {
+                [
+                    StateKey::Balance(address),
+                    StateKey::Nonce(address),
+                    StateKey::Code(address),
+                ]
+            });
+            let of_slots = accounts
+                .iter()
+                .copied()
+                .flat_map(first_slots)
+                .chain(slots.iter().copied())
+                .map(|(address, slot)| StateKey::Slot(address, slot));
+            Some(self.read_genesis_state(template, &of_accounts.chain(of_slots).collect())?)
+        };
+        let from_file = from_file.as_ref();
+
         begin_progress_step(self.progress, "comparing accounts", accounts.len() as u64);
         for address in accounts {
-            self.compare_value("eth_getBalance", &[json!(address)])?;
-            self.compare_value("eth_getTransactionCount", &[json!(address)])?;
-            let has_code = self.compare_value("eth_getCode", &[json!(address)])? != "0x";
+            self.compare_value(StateKey::Balance(address), from_file)?;
+            self.compare_value(StateKey::Nonce(address), from_file)?;
+            let has_code = self.compare_value(StateKey::Code(address), from_file)? != "0x";
             if has_code {
-                slots.extend((0..FIRST_SLOTS).map(|slot| (address, B256::with_last_byte(slot))));
+                slots.extend(first_slots(address));
             }
             self.compared_counts.accounts += 1;
             self.progress.inc(1);
@@ -304,11 +327,34 @@ impl<'a> ChainComparison<'a> {
 
         begin_progress_step(self.progress, "comparing slots", slots.len() as u64);
         for (address, slot) in slots {
-            self.compare_value("eth_getStorageAt", &[json!(address), json!(slot)])?;
+            self.compare_value(StateKey::Slot(address, slot), from_file)?;
             self.compared_counts.slots += 1;
             self.progress.inc(1);
         }
         Ok(())
+    }
+
+    /// Reads values of the new chain's genesis from a file, which must have the genesis block's
+    /// state root. Otherwise a correct file could pass for a chain that was made from a wrong one.
+    fn read_genesis_state(
+        &self,
+        template: Option<&Path>,
+        wanted: &BTreeSet<StateKey>,
+    ) -> anyhow::Result<TemplateState> {
+        let template = template.context(
+            "no account can be compared, because the new chain no longer has the state of its genesis; add --genesis with the \
+             imported template",
+        )?;
+
+        let params = json!([U64::from(self.last_old_height + 1), false]);
+        let genesis: Value = self.new_chain_node.get("eth_getBlockByNumber", &params)?;
+        let spec = crate::read_template(template)?.provisional_spec;
+        ensure!(
+            genesis["stateRoot"] == json!(spec.genesis_block.header.state_root),
+            "{} does not have the accounts of the new chain's genesis; pass the genesis.json of one of its nodes as --genesis",
+            template.display()
+        );
+        TemplateState::read(template, wanted, self.progress)
     }
 
     /// Makes a call about the old blocks to both chains, and returns the old node's answer.
@@ -319,14 +365,30 @@ impl<'a> ChainComparison<'a> {
         Ok(old)
     }
 
-    /// Makes a call about the state to both chains, and returns the old node's answer. The last
-    /// parameter is the last old block for the old node, and the genesis block for the new chain.
-    fn compare_value(&mut self, method: &'static str, key: &[Value]) -> anyhow::Result<Value> {
-        let params_at = |height: u64| Value::from([key, &[json!(U64::from(height))]].concat());
+    /// Compares a value after the last old block with that of the new genesis, and returns the old
+    /// node's answer.
+    fn compare_value(
+        &mut self,
+        key: StateKey,
+        from_file: Option<&TemplateState>,
+    ) -> anyhow::Result<Value> {
+        let (method, arguments) = match key {
+            StateKey::Balance(address) => ("eth_getBalance", vec![json!(address)]),
+            StateKey::Nonce(address) => ("eth_getTransactionCount", vec![json!(address)]),
+            StateKey::Code(address) => ("eth_getCode", vec![json!(address)]),
+            StateKey::Slot(address, slot) => {
+                ("eth_getStorageAt", vec![json!(address), json!(slot)])
+            }
+        };
+        let params_at =
+            |height: u64| Value::from([arguments.as_slice(), &[json!(U64::from(height))]].concat());
         let old: Value = self
             .old_chain_node
             .get(method, &params_at(self.last_old_height))?;
-        let new = self.ask_new(method, &params_at(self.last_old_height + 1))?;
+        let new = match from_file {
+            Some(state) => state.get(key),
+            None => self.ask_new(method, &params_at(self.last_old_height + 1))?,
+        };
 
         // Clients differ in the leading zeros of numbers and slots.
         let number = |value: &Value| {

@@ -44,7 +44,11 @@ fn assert_continues(site: &Site, mut template: Value, head: u64, hashes: usize) 
     });
     assert_eq!(history.unwrap()["storage"], Value::Object(slots.collect()));
     let plain = site
-        .import(&["--state", &site.save("plain.jsonl", &old().lines())])
+        .import(&[
+            "--state",
+            &site.save("plain.jsonl", &old().lines()),
+            "--restart-heights",
+        ])
         .unwrap();
     assert_eq!(plain.get("number"), None);
     assert_eq!(template["alloc"], plain["alloc"]);
@@ -295,6 +299,7 @@ fn importing_a_dump_continues_the_block_height_given_by_a_node_a_file_or_the_dum
     let own = ["--state", &dump, "--keep-heights", "--at-block=1"];
     assert_refused!(site.import(&own[2..]), UsageError(_));
     assert_refused!(site.import(&own[..3]), KeepHeightsFault::Unnamed);
+    assert_refused!(site.import(&own[..2]), KeepHeightsFault::Unnamed);
     let named = json!({ "number": head, "hash": hash(head), "timestamp": TIME });
     site.save(
         "state.jsonl",
@@ -304,5 +309,7 @@ fn importing_a_dump_continues_the_block_height_given_by_a_node_a_file_or_the_dum
     );
     assert_continues(&site, site.import(&own[..3]).unwrap(), head, 1);
     assert_refused!(site.import(&own), KeepHeightsFault::OtherHeight(_));
-    assert_eq!(site.import(&own[..2]).unwrap().get("number"), None);
+    assert_continues(&site, site.import(&own[..2]).unwrap(), head, 1);
+    let restarted = site.import(&["--state", &dump, "--restart-heights"]);
+    assert_eq!(restarted.unwrap().get("number"), None);
 }

@@ -96,8 +96,11 @@ impl Host {
     }
 
     fn command(&self, line: &str) -> anyhow::Result<Command> {
-        self.shell
-            .command(&format!("{} {line}", self.registry_access))
+        // A chain with a drawn origin continues one that never existed.
+        self.shell.command(&format!(
+            "WITHOUT=old-history {} {line}",
+            self.registry_access
+        ))
     }
 
     /// Runs a command without printing it.
