@@ -507,6 +507,10 @@ pub struct HealthResponse {
     /// Whether a validator that received a `hold` at its start must still not vote.
     #[serde(rename = "held", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_still_ordered_not_to_vote: bool,
+    /// Present if the archive proves that the chain continues on a later timeline than the node's.
+    /// The node then takes no transaction, and serves no block above this point.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub branch_point: Option<crate::abandonment::BranchPoint>,
     /// Whether nodes without a token must refuse other machines. Absent if the chain is declared
     /// public, and in the answers of release 0.7.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

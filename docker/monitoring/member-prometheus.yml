@@ -16,5 +16,6 @@ scrape_configs:
   - job_name: axolotl-gateway
     scheme: https
     tls_config: {ca_file: ca.pem}
+    authorization: {credentials_file: read_token}
     static_configs:
       - targets: ["10.0.0.4:8545", "10.0.0.5:8545"]

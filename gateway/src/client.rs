@@ -79,6 +79,8 @@ struct NodeStatus {
     genesis_height: Origin,
     #[serde(rename = "ready")]
     is_ready_for_transactions: bool,
+    #[serde(default)]
+    abandoned: bool,
 }
 
 #[derive(Deserialize)]
@@ -516,6 +518,7 @@ impl GatewayHttpClient {
             self.genesis_height.get_or_init(|| status.genesis_height);
 
             node.read_lanes.set_open(lanes);
+            node.set_abandoned(status.abandoned);
             node.set_oldest_height(status.oldest_block, status.genesis_height);
             return NodeProbeResult::Synced {
                 address: address.clone(),

@@ -10,19 +10,22 @@ use axolotl_common::{
 use axolotl_jsonrpc::error::RpcError;
 use axolotl_pages::explorer;
 use axolotl_service::{
+    audience::Excluded,
     besu_probe::besu_probe,
+    host_names::is_for_foreign_page,
     http_server::{
         BudgetedBody, Connection,
         websocket::{is_requested, upgrade},
     },
     refusals::Requester,
-    rpc_access::{AccessGrant, Unauthorized, challenge},
+    rpc_access::{AccessGrant, TokenFile, TokenFormat, Unauthorized, challenge},
 };
 use axolotl_shares::{ClientPath, FORWARDED_FOR};
 use axum::{
     Extension, Json, Router,
     extract::{Request, State},
     http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header, request::Parts},
+    middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
     routing::{get, post},
 };
@@ -67,6 +70,9 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
         .max_age(PREFLIGHT_MAX_AGE);
 
     Router::new()
+        .route("/status", get(status))
+        .route("/metrics", get(metrics))
+        .route_layer(from_fn_with_state(gateway.clone(), authorize_reader))
         .route("/", post(answer).get(greet))
         // Where clients of Polygon Edge connect.
         .route("/ws", post(answer).get(greet))
@@ -76,8 +82,6 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
         .route("/currentz", get(current))
         .route("/liveness", get(async || besu_probe(true)))
         .route("/readiness", get(readiness))
-        .route("/status", get(status))
-        .route("/metrics", get(metrics))
         .layer(cors)
         .merge(explorer::routes())
         .with_state(gateway)
@@ -87,6 +91,7 @@ async fn ready(State(gateway): State<Gateway>) -> Response {
     let nodes = &gateway.relay.nodes;
     let why = match nodes.count() {
         0 => "no node is available",
+        _ if nodes.are_abandoned() => "the branch of the nodes was abandoned",
         _ if nodes.can_serve(Instant::now().into_std()) => return "ok".into_response(),
         _ => "no node has the newest blocks",
     };
@@ -102,7 +107,49 @@ async fn current(State(gateway): State<Gateway>) -> Response {
 }
 
 async fn readiness(State(gateway): State<Gateway>) -> Response {
-    besu_probe(gateway.relay.nodes.can_serve(Instant::now().into_std()))
+    let nodes = &gateway.relay.nodes;
+    besu_probe(nodes.can_serve(Instant::now().into_std()) && !nodes.are_abandoned())
+}
+
+/// Refuses foreign web pages, and requests that lack the read token. Without a read token, refuses
+/// those from outside the gateway's audience.
+async fn authorize_reader(
+    State(gateway): State<Gateway>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if is_for_foreign_page(request.headers()) {
+        let text = "browsers must use an IP address or a local host name";
+        return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
+    }
+
+    let Err((status, text)) = check_reader(&gateway, &request) else {
+        return next.run(request).await;
+    };
+    if status != StatusCode::UNAUTHORIZED {
+        return (status, text).into_response();
+    }
+
+    let address = request.extensions().get().map(Connection::address);
+    let refusals = &gateway.access.refusal_recorder;
+    refusals.record("read_token", Requester::from_address(address));
+    (status, [(header::WWW_AUTHENTICATE, "Bearer")], text).into_response()
+}
+
+fn check_reader(gateway: &Gateway, request: &Request) -> Result<(), (StatusCode, String)> {
+    let Some(file) = &gateway.read_token_file else {
+        let checked = gateway
+            .audience()
+            .check(request.extensions(), request.headers());
+        return checked.map_err(|why| (why.status(), why.explain("READ_TOKEN_FILE")));
+    };
+
+    let tokens = TokenFile::open_as(file, TokenFormat::Admin);
+    if tokens.is_ok_and(|tokens| tokens.accepts_request(request.headers())) {
+        return Ok(());
+    }
+    let text = "this call needs `Authorization: Bearer <read token>`: the token is in the gateway's READ_TOKEN_FILE";
+    Err((StatusCode::UNAUTHORIZED, text.to_owned()))
 }
 
 async fn status(State(gateway): State<Gateway>) -> Response {
@@ -124,9 +171,6 @@ async fn status(State(gateway): State<Gateway>) -> Response {
         .collect();
     if !unready.is_empty() {
         status["unready_nodes"] = json!(unready);
-    }
-    if let Some(warning) = gateway.private_chain_exposure_warning {
-        status["republishing"] = json!(warning.to_string());
     }
     Json(status).into_response()
 }
@@ -163,6 +207,23 @@ fn admit(gateway: &Gateway, request: &Request) -> Result<AccessGrant, (StatusCod
             .refusal_recorder
             .record(reason, Requester::from_address(address));
         return Err((StatusCode::FORBIDDEN, refusal));
+    }
+
+    if access.is_open()
+        && let Err(excluded) = gateway.audience().check(request.extensions(), headers)
+    {
+        let text = excluded.explain("GATEWAY_TOKEN_FILE");
+        let error = match excluded {
+            Excluded::ChainUnknown => RpcError::server(text),
+            Excluded::OtherMachine => {
+                let reason = Unauthorized::Missing.code();
+                access
+                    .refusal_recorder
+                    .record(reason, Requester::from_address(address));
+                RpcError::invalid_request(text).because(reason)
+            }
+        };
+        return Err((excluded.status(), error));
     }
 
     let admitted = access.admit_from(&gateway.cors_origins, headers, address, SystemTime::now());

@@ -1,5 +1,6 @@
 //! The gateway before nodes that fail on purpose.
 
+mod audience;
 mod batches;
 mod certified;
 mod explorer;

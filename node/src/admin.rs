@@ -1,7 +1,7 @@
 //! The node's read-only HTTP API: `/livez`, `/readyz`, `/metrics` and `/status`.
 //!
-//! If `READ_TOKEN_FILE` is set, `/metrics` and `/status` require the token in that file. `/docs`
-//! describes the routes.
+//! If `READ_TOKEN_FILE` is set, `/metrics` and `/status` require the token in that file. Otherwise
+//! they answer the node's [`Audience`]. `/docs` describes the routes.
 
 mod reference;
 
@@ -12,20 +12,20 @@ use axolotl_common::{
     registry_api::{NodeSelfStatus, Notice, Problem},
 };
 use axolotl_service::{
-    host_names,
+    audience::{Audience, Excluded},
+    host_names::is_for_foreign_page,
     http_server::{Connection, ConnectionLimits, ConnectionTable, HttpServer, share_of_open_files},
     refusals::{RefusalRecorder, Requester},
-    rpc_access::{RepublishingWarning, TokenFile},
+    rpc_access::TokenFile,
 };
 use axum::{
     Json, Router,
     extract::{Request, State},
-    http::{HeaderMap, HeaderValue, StatusCode, header},
+    http::{HeaderValue, StatusCode, header},
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
     routing::get,
 };
-use serde::Serialize;
 use tokio::{runtime::Handle, sync::watch};
 
 /// The maximum number of connections for probes and metrics. Each is used for one request.
@@ -76,7 +76,6 @@ struct AdminState {
     readiness: watch::Receiver<Readiness>,
     status: StatusSource,
     metrics: MetricsSource,
-    republishing_warning: Option<RepublishingWarning>,
     /// The runtime that sends and receives votes. `/livez` checks that it still runs tasks.
     main_runtime: Handle,
 }
@@ -93,8 +92,8 @@ pub fn server() -> HttpServer {
     }
 }
 
-/// Returns the routes. `/metrics` and `/status` require `read_token`, or are public if it is
-/// `None`.
+/// Returns the routes. `/metrics` and `/status` require `read_token`, or answer `audience` if it
+/// is `None`.
 ///
 /// `/livez` answers only while the caller's runtime runs tasks, even if another runtime serves the
 /// routes.
@@ -107,12 +106,15 @@ pub fn router(
     metrics: MetricsSource,
     read_token: Option<TokenFile>,
     refusals: RefusalRecorder,
-    republishing: Option<RepublishingWarning>,
+    audience: Audience,
 ) -> Router {
     Router::new()
         .route("/metrics", get(metrics_text))
         .route("/status", get(node_status))
-        .route_layer(from_fn_with_state((read_token, refusals), authorize_reader))
+        .route_layer(from_fn_with_state(
+            (read_token, refusals, audience),
+            authorize_reader,
+        ))
         .route("/livez", get(livez))
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
@@ -122,22 +124,13 @@ pub fn router(
             readiness,
             status,
             metrics,
-            republishing_warning: republishing,
             main_runtime: Handle::current(),
         })
 }
 
-/// Returns whether a browser sent the request for a web page whose public host name resolves to
-/// this node, as in DNS rebinding. See [`host_names`].
-fn is_for_foreign_page(headers: &HeaderMap) -> bool {
-    let host = headers.get(header::HOST).map(HeaderValue::to_str);
-    let name = host.and_then(|host| host_names::name_in(host.ok()?));
-    host_names::is_from_browser(headers) && name.is_none_or(|name| !host_names::is_local(&name))
-}
-
 /// Refuses requests that lack the read token, and requests from foreign web pages.
 async fn authorize_reader(
-    State((token, refusals)): State<(Option<TokenFile>, RefusalRecorder)>,
+    State((token, refusals, audience)): State<(Option<TokenFile>, RefusalRecorder, Audience)>,
     request: Request,
     next: Next,
 ) -> Response {
@@ -147,11 +140,17 @@ async fn authorize_reader(
         return problem(StatusCode::MISDIRECTED_REQUEST, notice);
     }
 
-    if token.is_none_or(|token| token.accepts_request(request.headers())) {
-        return next.run(request).await;
-    }
-
-    let text = "this call needs `Authorization: Bearer <read token>`: the token is in the node's READ_TOKEN_FILE";
+    let text = match token {
+        Some(token) if token.accepts_request(request.headers()) => return next.run(request).await,
+        Some(_) => "this call needs `Authorization: Bearer <read token>`: the token is in the node's READ_TOKEN_FILE".to_owned(),
+        None => match audience.check(request.extensions(), request.headers()) {
+            Ok(()) => return next.run(request).await,
+            Err(Excluded::ChainUnknown) => {
+                return unavailable(Notice::new("not_started", "not started"));
+            }
+            Err(excluded) => excluded.explain("READ_TOKEN_FILE"),
+        },
+    };
     let notice = Notice::new("read_token", text);
     let address = request.extensions().get().map(Connection::address);
     refusals.record(&notice.code, Requester::from_address(address));
@@ -230,19 +229,7 @@ async fn metrics_text(State(admin): State<AdminState>) -> Response {
     ([(header::CONTENT_TYPE, content_type)], (admin.metrics)()).into_response()
 }
 
-/// The body of `/status`. The `republishing` warning concerns only this process, so it is kept out
-/// of [`NodeSelfStatus`], which gateways pass on.
-#[derive(Serialize)]
-struct StatusBody {
-    #[serde(flatten)]
-    status: NodeSelfStatus,
-    #[serde(rename = "republishing", skip_serializing_if = "Option::is_none")]
-    republishing_warning: Option<String>,
-}
-
 /// The node's own view of itself
-///
-/// A follower that passes a private chain on without a token adds `republishing`, a warning for people.
 #[utoipa::path(
     get, path = "/status", tag = "node",
     responses(
@@ -253,14 +240,7 @@ struct StatusBody {
 )]
 async fn node_status(State(admin): State<AdminState>) -> Response {
     match (admin.status)() {
-        Some(status) => {
-            let republishing = admin.republishing_warning.as_ref().map(ToString::to_string);
-            Json(StatusBody {
-                status,
-                republishing_warning: republishing,
-            })
-            .into_response()
-        }
+        Some(status) => Json(status).into_response(),
         None => match admin.readiness.borrow().clone() {
             Readiness::Starting(reason) => unavailable((&reason).into()),
             _ => unavailable(Notice::new("not_started", "not started")),

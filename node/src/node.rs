@@ -1,6 +1,7 @@
 //! The state of a running node.
 
 use std::{
+    net::IpAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -10,6 +11,7 @@ use axolotl_common::proposal::ProposedChange;
 use axolotl_common::registry_api::GovernanceProposalReport;
 use axolotl_common::{
     BlockRanges, Epoch, Hash, Height, NodeId, PublicKey, ValidatorSet, VolumeId,
+    abandonment::Abandonment,
     health::Unready,
     registry_api::{
         BlockDamageReport, CatchUpProgress, LatencyReport, NodeSelfStatus, Notice,
@@ -22,13 +24,14 @@ use axolotl_engine::{
     sync,
 };
 use axolotl_network::Network;
-use axolotl_service::tls::CertificateExpiry;
+use axolotl_service::{rpc_access::RpcAccess, tls::CertificateExpiry};
 use axolotl_storage::DataDir;
 use axolotl_txpool::TxPool;
 use tokio::sync::watch;
 
 use crate::{
     admin::Readiness,
+    branch::BranchEvidence,
     catch_up::CatchUpEstimator,
     follow::{self, Follower},
     history::HistoryRetention,
@@ -78,11 +81,20 @@ pub(crate) struct Node {
     pub(crate) block_progress: watch::Sender<BlockProgress>,
     /// The expiry of the TLS certificate for JSON-RPC.
     pub(crate) rpc_certificate_expiry: CertificateExpiry,
+    /// Who may call JSON-RPC, and the address on which it listens.
+    pub(crate) rpc_access: RpcAccess,
+    pub(crate) rpc_listen_address: IpAddr,
+    pub(crate) branch_evidence: BranchEvidence,
     /// The upstreams, if this node is a follower.
     pub(crate) follower: Option<Arc<Follower>>,
 }
 
 impl Node {
+    /// Returns whether JSON-RPC listens for other machines, but refuses them for want of a token.
+    pub(crate) fn lacks_credential(&self) -> bool {
+        self.rpc_access.lacks_credential_at(self.rpc_listen_address)
+    }
+
     /// Returns how long work may wait by design, because of the minimum interval between blocks.
     pub(crate) fn min_block_interval(&self) -> Duration {
         let params = self.chain.params_above(&self.chain.head());
@@ -393,6 +405,14 @@ impl Node {
             .filter(|height| *height > head))
     }
 
+    /// Returns why this node's blocks do not count as final, if that is proven.
+    pub(crate) fn abandonment(&self) -> Option<Abandonment> {
+        self.follower
+            .as_ref()
+            .and_then(|follower| follower.timeline_abandonment.proven())
+            .or_else(|| self.branch_evidence.abandonment(&self.chain))
+    }
+
     /// Returns whether a transaction that is sent to this node now would be included in a block.
     pub(crate) fn readiness(&self) -> Readiness {
         let head = self.chain.head();
@@ -408,6 +428,8 @@ impl Node {
 
         if self.engine.is_hung() {
             Readiness::Starting(Unready::Hung)
+        } else if let Some(abandonment) = self.abandonment() {
+            Readiness::Starting(abandonment.unready_reason(head.height()))
         } else if let Some(follower) = &self.follower {
             let halt = self.block_progress.borrow().current_halt.clone();
             let is_blocked_by_pruning = sync.borrow().is_blocked_by_pruning;

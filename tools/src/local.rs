@@ -272,6 +272,14 @@ impl LocalChain {
             .path("--ca", "CA_FILE")
     }
 
+    /// Returns the file with the token for the gateway's `/status`, if the gateway runs as a process
+    /// and names such a file.
+    pub(crate) fn gateway_read_token_file(&self) -> Option<PathBuf> {
+        self.member(ProcessRole::Gateway)?
+            .process_spec
+            .path("--read-token-file", "READ_TOKEN_FILE")
+    }
+
     /// Returns the registry's data directory, unless that is in a container.
     pub(crate) fn data_dir(&self) -> Option<&Path> {
         match &self.deployment {

@@ -16,7 +16,11 @@ use axolotl_client::{
     registry::RegistryClient,
 };
 use axolotl_service::{
-    http_client::TlsTrust, registry_urls, rpc_access::read_client_token, url_secrets,
+    bearer::BearerToken,
+    http_client::TlsTrust,
+    registry_urls,
+    rpc_access::{read_client_token, read_plain_token},
+    url_secrets,
 };
 
 use axolotl_settings::{Role, SettingSource, SettingSources, SettingValue};
@@ -307,6 +311,32 @@ pub(crate) fn rpc_trust(target: &LocatedChain, sources: &SettingSources) -> TlsT
         .filter(|file| file.is_file())
         .and_then(|file| TlsTrust::from_file(&file, |_| None).ok())
         .map_or(TlsTrust::System, TlsTrust::with_system)
+}
+
+/// Returns the token for the `/status` of a chain's gateway, if one can be read.
+pub(crate) fn gateway_read_token(
+    args: &ChainArgs,
+    target: &LocatedChain,
+    sources: &SettingSources,
+) -> Option<BearerToken> {
+    let of_local_gateway = match target {
+        LocatedChain::Local(chain) => chain.gateway_read_token_file(),
+        LocatedChain::Url { .. } => None,
+    };
+    let of_settings = sources
+        .get(Role::Client, "READ_TOKEN_FILE")
+        .map(|value| PathBuf::from(value.text));
+
+    [
+        of_local_gateway,
+        args.registry.read_token_file.clone(),
+        of_settings,
+    ]
+    .into_iter()
+    .flatten()
+    // A pipe has been read for the registry already.
+    .filter(|file| file.is_file())
+    .find_map(|file| read_plain_token(&file).ok())
 }
 
 /// Returns whether a setting was given as a flag.

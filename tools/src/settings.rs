@@ -27,6 +27,8 @@ pub struct ProcessSettings {
 pub struct SettingsValidation {
     /// The faults that keep the role from starting.
     pub faults: Vec<String>,
+    /// What the operator has yet to choose. The role starts all the same.
+    pub missing_choices: Vec<String>,
     /// The warnings that the role logs if it starts.
     pub warnings: Vec<String>,
     /// The role's secret files that other users can read or write.
@@ -39,11 +41,13 @@ impl SettingsValidation {
         match S::read(values, sources) {
             Ok(config) => Self {
                 faults: Vec::new(),
+                missing_choices: S::missing_choices(&config),
                 warnings: S::warnings(&config),
                 exposed_secret_files: S::exposed_files(&config, values),
             },
             Err(faults) => Self {
                 faults: faults.lines,
+                missing_choices: Vec::new(),
                 warnings: Vec::new(),
                 exposed_secret_files: ExposedCredentialFile::among(values).collect(),
             },

@@ -29,7 +29,7 @@ use axolotl_userfile::time::parse_rfc3339;
 use clap::Args;
 
 use self::gateway::GatewayStatus;
-use crate::locate::{ChainArgs, ChainSearchPurpose, rpc_trust};
+use crate::locate::{ChainArgs, ChainSearchPurpose, gateway_read_token, rpc_trust};
 use crate::operate::proposals;
 
 /// Arguments of `axolotl status`.
@@ -111,9 +111,20 @@ pub async fn run(args: StatusArgs, sources: &SettingSources) -> anyhow::Result<E
     report_missing_supervisor(&mut document)?;
 
     let trust = rpc_trust(&target, sources);
+    let read_token = gateway_read_token(&args.chain, &target, sources);
+    let read_token = read_token.as_ref();
     let gateway = match &args.gateway_url {
-        Some(url) => Some(GatewayStatus::at(url, trust, args.timeout).await?),
-        None => GatewayStatus::of(&registry, sources.is_in_compose, trust, args.timeout).await?,
+        Some(url) => Some(GatewayStatus::at(url, trust, read_token, args.timeout).await?),
+        None => {
+            GatewayStatus::of(
+                &registry,
+                sources.is_in_compose,
+                trust,
+                read_token,
+                args.timeout,
+            )
+            .await?
+        }
     };
 
     let faults = match args.strictness() {
@@ -230,6 +241,12 @@ pub(crate) fn render(
     push_headline(&mut text, status, colours);
     push_counts(&mut text, status, colours);
     push_availability(&mut text, status, gateway, colours);
+    if status.is_declared_public {
+        push_line(
+            &mut text,
+            "Public chain: services without a token answer everybody",
+        );
+    }
     push_ownership(&mut text, status);
     push_operations(&mut text, status, colours);
     push_backups(&mut text, status, now);

@@ -297,67 +297,59 @@ async fn a_template_is_shown_and_checked_from_a_pipe() {
 }
 
 #[tokio::test]
-async fn only_a_private_chain_that_is_served_openly_beyond_loopback_is_warned_of() {
-    let home = Home::new();
-    home.write("token", &"5e".repeat(32));
-    let genesis = format!("GENESIS_HASH={}", "01".repeat(32));
-
+async fn a_service_that_listens_beyond_loopback_needs_a_token_or_a_public_chain() {
     for (role, settings, remedy) in [
         (
             "node",
-            "FOLLOW=http://a FOLLOW_TOKEN_FILE=token BIND_ADDR=0.0.0.0",
+            "FOLLOW=http://a BIND_ADDR=0.0.0.0",
             Some("RPC_TOKEN_FILE"),
         ),
         (
             "node",
-            "FOLLOW=http://a,http://n:secret@b BIND_ADDR=::",
+            "REGISTRY_URL=http://a BIND_ADDR=10.0.0.1",
             Some("RPC_TOKEN_FILE"),
         ),
-        (
-            "node",
-            "FOLLOW=http://a/?key=secret BIND_ADDR=10.0.0.1",
-            Some("RPC_TOKEN_FILE"),
-        ),
-        ("node", "FOLLOW=http://a BIND_ADDR=0.0.0.0", None),
         ("node", "FOLLOW=http://n:secret@a", None),
         ("node", "FOLLOW=http://n:secret@a BIND_ADDR=::1", None),
         (
             "node",
-            "FOLLOW=http://n:secret@a BIND_ADDR=:: RPC_TOKEN_FILE=token",
+            "FOLLOW=http://a BIND_ADDR=:: RPC_TOKEN_FILE=token",
             None,
         ),
         (
             "node",
-            "FOLLOW=http://n:secret@a BIND_ADDR=:: RPC_JWT_SECRET_FILE=token",
+            "FOLLOW=http://a BIND_ADDR=:: RPC_JWT_SECRET_FILE=token",
             None,
         ),
+        ("node", "FOLLOW=http://a BIND_ADDR=:: WITHOUT=tokens", None),
         (
             "gateway",
-            "GATEWAY_NODES=http://n:secret@a BIND_ADDR=::",
+            "GATEWAY_NODES=http://a BIND_ADDR=::",
             Some("GATEWAY_TOKEN_FILE"),
         ),
         (
             "gateway",
-            "GATEWAY_NODES=http://n:secret@a BIND_ADDR=:: GATEWAY_TOKEN_FILE=token",
+            "GATEWAY_NODES=http://a BIND_ADDR=:: GATEWAY_TOKEN_FILE=token",
             None,
         ),
         ("gateway", "GATEWAY_NODES=http://n:secret@a", None),
-        ("gateway", "BIND_ADDR=0.0.0.0", None),
+        ("gateway", "BIND_ADDR=0.0.0.0 WITHOUT=tokens", None),
     ] {
+        let home = Home::new();
+        home.write("token", &"5e".repeat(32));
+        let genesis = format!("GENESIS_HASH={}", "01".repeat(32));
         home.write("a.env", &format!("{genesis} {settings}").replace(' ', "\n"));
-        let checked = home
-            .json(&format!("config check --role {role} --config a.env"))
-            .await;
 
-        let warnings = checked["warnings"].to_string();
-        let is_expected = match remedy {
-            Some(setting) => warnings.contains("republished") && warnings.contains(setting),
-            None => warnings == "[]",
-        };
-        assert!(
-            is_expected && !warnings.contains("secret"),
-            "{settings}: {checked}"
-        );
+        let check = format!("config check --role {role} --config a.env");
+        match remedy {
+            Some(setting) => {
+                home.fail(&check, 2, &[setting, "WITHOUT=tokens"]).await;
+            }
+            None => {
+                let checked = home.json(&check).await;
+                assert_eq!(checked["warnings"], json!([]), "{settings}: {checked}");
+            }
+        }
     }
 }
 

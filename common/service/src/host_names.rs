@@ -24,6 +24,13 @@ pub fn is_from_browser(headers: &HeaderMap) -> bool {
         .any(|name| headers.contains_key(*name))
 }
 
+/// Returns whether a browser sent the request for a web page whose public host name resolves to
+/// this server, as in DNS rebinding.
+pub fn is_for_foreign_page(headers: &HeaderMap) -> bool {
+    let host = headers.get("host").and_then(|host| host.to_str().ok());
+    is_from_browser(headers) && host.and_then(name_in).is_none_or(|name| !is_local(&name))
+}
+
 /// Returns the name in a `Host` header, in lower case and without the port. Returns `None` if the
 /// header is malformed.
 pub fn name_in(host: &str) -> Option<String> {

@@ -56,6 +56,7 @@ pub use connections::{
 pub use write_deadline::ClientStream;
 
 use crate::{
+    audience::RemotePeer,
     request_id::{REQUEST_ID_HEADER, RequestId},
     telemetry::LogThrottle,
     tls::ServerTls,
@@ -189,6 +190,8 @@ impl HttpServer {
             // Disable Nagle's algorithm, because responses are small and clients wait for them.
             // Failing to do so only costs latency.
             let _ = stream.set_nodelay(true);
+            let local_address = stream.local_addr().ok().map(|address| address.ip());
+            let remote_peer = RemotePeer::of(peer.ip(), local_address);
             let connection = permit.connection().clone();
             let stream = ClientStream::new(stream, write_timeout, connection.write_stall());
             let handshake = handshake(stream);
@@ -198,7 +201,7 @@ impl HttpServer {
             connection_tasks.spawn(async move {
                 tokio::select! {
                     biased;
-                    () = serve_connection(connection, handshake, head_timeout, routes, shutdown) => {}
+                    () = serve_connection(connection, remote_peer, handshake, head_timeout, routes, shutdown) => {}
                     () = permit.evicted() => {
                         tracing::debug!(%peer, "{name}: a connection was closed to make room");
                     }
@@ -226,6 +229,7 @@ impl HttpServer {
 /// WebSocket session.
 async fn serve_connection<S>(
     connection: Connection,
+    remote_peer: Option<RemotePeer>,
     handshake: impl Future<Output = io::Result<S>>,
     head_timeout: Duration,
     routes: Router,
@@ -244,6 +248,9 @@ async fn serve_connection<S>(
         let id = RequestId::of(request.headers());
         request.extensions_mut().insert(request_connection.clone());
         request.extensions_mut().insert(id.clone());
+        if let Some(mark) = remote_peer {
+            request.extensions_mut().insert(mark);
+        }
 
         let routes = routes.clone();
         let write_stall = request_connection.write_stall();

@@ -2,6 +2,7 @@
 //!
 //! | module | holds |
 //! |---|---|
+//! | [`audience`] | whom a service without a credential answers |
 //! | [`basic_auth`] | passwords in requests and URLs |
 //! | [`bearer`] | tokens that HTTP clients present |
 //! | [`besu_probe`] | Besu's answer to health checks |
@@ -36,6 +37,7 @@
 //!
 //! Nothing here knows what the process does: routes, limits and names are arguments.
 
+pub mod audience;
 pub mod backup_url;
 pub mod basic_auth;
 pub mod bearer;

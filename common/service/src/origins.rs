@@ -8,6 +8,9 @@ use axum::http::{HeaderMap, Uri, header};
 
 use crate::user_file::value;
 
+/// The schemes of browser extensions. Other schemes, such as `ipfs`, serve anybody's pages.
+const EXTENSION_SCHEMES: [&str; 3] = ["chrome-extension", "moz-extension", "safari-web-extension"];
+
 /// Origins that are allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AllowedOrigins {
@@ -73,8 +76,7 @@ impl AllowedOrigins {
             Some(("http" | "https", uri)) => self.allows_local && uri.host().is_some_and(is_local),
             // This refuses the origin `null`, which pages in files and in sandboxes have.
             None => is_program(origin),
-            // Any other scheme is taken for a browser extension.
-            Some(_) => true,
+            Some((scheme, _)) => EXTENSION_SCHEMES.contains(&scheme),
         }
     }
 
@@ -106,7 +108,9 @@ impl AllowedOrigins {
         let is_own_address = header_value(header::HOST) == Some(authority)
             && (scheme == "https"
                 || split_origin(origin).is_some_and(|(_, uri)| uri.port().is_some()));
-        is_own_address || scheme.ends_with("-extension") || self.listed_origins.contains(origin)
+        is_own_address
+            || EXTENSION_SCHEMES.contains(&scheme)
+            || self.listed_origins.contains(origin)
     }
 }
 
@@ -153,6 +157,7 @@ mod tests {
             "http://[::1]:80",
             "chrome-extension://nkbihfbeogaeaoehlefnkodbefgpgknn",
             "moz-extension://0b2ae4ea-7ad3-4dd5-9e6f-3a8a7ec9c0b1",
+            "safari-web-extension://0b2ae4ea-7ad3-4dd5-9e6f-3a8a7ec9c0b1",
             "Titanoboa",
         ] {
             assert!(origins.allow(origin), "{origin}");
@@ -162,6 +167,8 @@ mod tests {
             "http://localhost.evil.example",
             "http://127.0.0.1.evil.example",
             "http://10.0.0.1",
+            "ipfs://bafybeigdyrzt",
+            "web-extension://page",
             "null",
             "Null",
             "",

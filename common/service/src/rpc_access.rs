@@ -1,5 +1,5 @@
 //! Access control for JSON-RPC, shared by the node and the gateway: who may call, and which
-//! methods. Without settings, everybody may call everything.
+//! methods. Without settings, the [`Audience`] may call everything.
 //!
 //! A caller sends a secret as a bearer token or a Basic password, with each HTTP request and with
 //! the request that opens a WebSocket. Three kinds of secret are accepted, in any combination:
@@ -19,7 +19,6 @@ mod methods;
 mod metrics;
 mod reading;
 mod reloading;
-mod republishing;
 mod token_file;
 mod token_list;
 
@@ -45,11 +44,11 @@ pub use self::{
     issuer::{ExpectedClaims, JwtIssuer, KeyFileFault},
     methods::{AllowedMethods, InvalidMethodList, UnknownMethod},
     metrics::TokenMetrics,
-    republishing::{ChainExposure, RepublishingWarning},
     token_file::{TokenFile, TokenHolder, read_client_token, read_plain_token, unknown_methods},
     token_list::{AdminScope, TokenFileFault, TokenFormat, TokenLineFault},
 };
 use crate::{
+    audience::Audience,
     basic_auth, bearer,
     origins::AllowedOrigins,
     refusals::{RefusalRecorder, Requester},
@@ -148,6 +147,8 @@ pub struct RpcAccess {
     pub jwt_secret: Option<JwtSecret>,
     /// The outside issuer of JSON Web Tokens.
     pub jwt_issuer: Option<JwtIssuer>,
+    /// Who may call if there is no credential. [`Self::admit_from`] does not check that.
+    pub audience: Audience,
     /// Methods that may be called.
     pub allowed_methods: AllowedMethods,
     /// Where refused requests and denied calls are counted and logged.
@@ -158,6 +159,11 @@ impl RpcAccess {
     /// Returns whether callers need no secret.
     pub fn is_open(&self) -> bool {
         self.token_file.is_none() && self.jwt_secret.is_none() && self.jwt_issuer.is_none()
+    }
+
+    /// Returns whether a server at `listen_address` needs a credential to answer all who reach it.
+    pub fn lacks_credential_at(&self, listen_address: IpAddr) -> bool {
+        self.is_open() && self.audience.may_exclude_callers_of(listen_address)
     }
 
     /// Checks the secret of a request, and returns the caller's rights. A server that browsers can

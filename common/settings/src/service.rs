@@ -40,6 +40,11 @@ pub trait Service: Args {
         Vec::new()
     }
 
+    /// Returns what the operator has yet to choose. That fails `config check`, but no start.
+    fn missing_choices(_config: &Self::Config) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the secret files that the role reads by default, each with the setting that could
     /// name it.
     fn default_secret_files(_config: &Self::Config) -> Vec<(&'static str, &Path)> {

@@ -1,3 +1,4 @@
+use axum::http::HeaderMap;
 use futures::FutureExt;
 
 use super::*;
@@ -32,7 +33,7 @@ async fn the_api_reference_lists_every_route() {
         Arc::new(String::new),
         None,
         RefusalRecorder::default(),
-        None,
+        Audience::default(),
     );
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await;
     let listener = listener.unwrap();
@@ -64,7 +65,6 @@ fn a_node_whose_runtime_hangs_is_not_live() {
         readiness: watch::channel(Readiness::Ready).1,
         status: Arc::new(|| None),
         metrics: Arc::new(String::new),
-        republishing_warning: None,
         main_runtime: runtime.handle().clone(),
     })));
     assert_eq!(probe.as_mut().now_or_never(), None);

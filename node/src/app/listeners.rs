@@ -157,7 +157,7 @@ impl Listeners {
                 Arc::clone(&metrics),
                 token,
                 config.rpc_access.refusal_recorder.clone(),
-                config.republishing(),
+                config.rpc_access.audience.clone(),
             )
         };
 

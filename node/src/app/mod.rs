@@ -93,6 +93,9 @@ async fn run_until_stopped(config: &Config, shutdown: CancellationToken) -> anyh
         return mark_stopped(&data);
     };
 
+    let is_development = storage.chain.spec().genesis.is_development();
+    config.rpc_access.audience.learn_chain(is_development);
+
     // Do not start consensus while another process runs with this node's key.
     if let Some(registry) = registry {
         let chain = &storage.chain;

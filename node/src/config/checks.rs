@@ -113,15 +113,22 @@ pub(crate) const WRONG_DIRECTORY_REMEDY: &str = "choose another data directory";
 /// Checks that the genesis in a data directory, if there is one, is the pinned one. An unreadable
 /// genesis is reported when the directory is opened.
 pub(super) fn stored_genesis(data_dir: &Path, hash: Hash) -> anyhow::Result<()> {
-    let mut text = Vec::new();
-    let path = data_dir.join("genesis.json");
-    let read =
-        File::open(path).and_then(|file| file.take(MAX_CHECKED_BYTES).read_to_end(&mut text));
+    read_small_genesis(&data_dir.join("genesis.json")).map_or(Ok(()), |stored| {
+        pinned(stored.hash(), hash, WRONG_DIRECTORY_REMEDY)
+    })
+}
 
-    match read.map(|_| GenesisDocument::parse(&text)) {
-        Ok(Ok(stored)) => pinned(stored.hash(), hash, WRONG_DIRECTORY_REMEDY),
-        Ok(Err(_)) | Err(_) => Ok(()),
-    }
+/// Returns whether a file is known to hold the genesis of a development chain.
+pub(super) fn is_development_genesis(path: &Path) -> bool {
+    read_small_genesis(path).is_some_and(|genesis| genesis.is_development())
+}
+
+/// Returns the genesis in a file, unless it is unreadable or too large for a quick check.
+fn read_small_genesis(path: &Path) -> Option<GenesisDocument> {
+    let mut text = Vec::new();
+    let file = File::open(path).ok()?;
+    file.take(MAX_CHECKED_BYTES).read_to_end(&mut text).ok()?;
+    GenesisDocument::parse(&text).ok()
 }
 
 /// Checks that a file is a genesis document with the pinned hash. Its accounts and fees are checked

@@ -1,6 +1,6 @@
 //! The settings of a follower, and of a node that serves followers.
 
-use std::{net::IpAddr, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use anyhow::Context;
 use axolotl_common::tokens::ca_hash_in;
@@ -8,7 +8,7 @@ use axolotl_gateway::{HistoryUrl, MAX_RECEIPT_DELAY};
 use axolotl_service::{
     http_client::TlsTrust,
     outbound::{ProxySettings, ProxyUrl},
-    rpc_access::{ChainExposure, RepublishingWarning, RpcAccess, TokenFile},
+    rpc_access::TokenFile,
     url_secrets::RedactedUrl,
 };
 use axolotl_settings::{
@@ -101,29 +101,6 @@ pub struct FollowSettings {
     pub should_sends_await_finality: bool,
     /// The proxy settings for calls to the upstreams and to `history_url`.
     pub proxy_settings: ProxySettings,
-}
-
-impl FollowSettings {
-    /// Returns a warning if serving JSON-RPC at `address` would expose data for which the upstreams
-    /// require credentials.
-    pub(super) fn republishing(
-        &self,
-        address: IpAddr,
-        access: &RpcAccess,
-    ) -> Option<RepublishingWarning> {
-        let exposure = ChainExposure {
-            sends_token_upstream: self.token_file.is_some(),
-            upstream_urls: self
-                .upstreams
-                .iter()
-                .map(RedactedUrl::reveal_parts)
-                .collect(),
-            listen_address: address,
-            client_access: access,
-            token_setting_name: "RPC_TOKEN_FILE",
-        };
-        exposure.republishing()
-    }
 }
 
 impl FollowArgs {

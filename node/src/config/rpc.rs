@@ -4,6 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use axolotl_rpc::RpcLimits;
 use axolotl_service::{
+    audience::Audience,
     refusals::RefusalRecorder,
     rpc_access::{AllowedMethods, ExpectedClaims, JwtIssuer, RpcAccess, TokenFile},
     tls::ServerTls,
@@ -41,8 +42,8 @@ pub(super) struct RpcArgs {
     #[arg(long, env = "RPC_MAX_LOG_BLOCKS", value_parser = value::at_least(1_u64))]
     rpc_max_log_blocks: Option<u64>,
     /// File with the token that JSON-RPC clients must send as `Authorization: Bearer …`, or with lines of
-    /// `NAME SECRET METHODS`; if unset, no token is required. Reloaded without a restart. A gateway in front of this node
-    /// needs the same file.
+    /// `NAME SECRET METHODS`; if unset, a real chain is served to this machine only. Reloaded without a restart. A gateway
+    /// in front of this node needs the same file.
     // Not `InputFileMark::Reloaded`: a container has a copy of the file, and `stale_settings` must report
     // that the copy still holds a revoked token.
     #[arg(long, env = "RPC_TOKEN_FILE", add = InputFileMark::File, add = SecurityMark)]
@@ -80,7 +81,7 @@ pub(super) struct RpcArgs {
 
 impl RpcArgs {
     /// Loads the credentials that clients may use, and the methods that they may call.
-    pub(super) fn access(&self, faults: &mut ConfigurationFaults) -> RpcAccess {
+    pub(super) fn access(&self, audience: Audience, faults: &mut ConfigurationFaults) -> RpcAccess {
         let expected = ExpectedClaims {
             issuer: self.jwt_issuer.clone(),
             audience: self.jwt_audience.clone(),
@@ -100,6 +101,7 @@ impl RpcArgs {
             jwt_issuer: faults.load("RPC_JWT_PUBLIC_KEY_FILE", key_file, |file| {
                 JwtIssuer::open(file, expected)
             }),
+            audience,
             allowed_methods: self.allowed_rpc_methods.clone(),
             refusal_recorder: RefusalRecorder::default(),
         }

@@ -29,6 +29,7 @@ use axolotl_common::{
 };
 use axolotl_network::speed::{ByteCounter, MinSpeed};
 use axolotl_service::{
+    audience::Audience,
     http_client::{RenewableClient, TlsTrust, read_body_counting, root_cause, trusting},
     registry_urls::{InvalidUrl, RegistrySendError, RegistryUrls, ReplicaRetryPolicy},
     request_id::REQUEST_ID_HEADER,
@@ -233,6 +234,8 @@ struct RegistryClientInner {
     registry_nonce: parking_lot::Mutex<Option<ProcessId>>,
     /// Why the last registration or heartbeat failed. An accepted heartbeat clears it.
     last_presence_failure: parking_lot::Mutex<Option<String>>,
+    /// The node's audience, which learns from each answer to a heartbeat.
+    audience: parking_lot::Mutex<Audience>,
 }
 
 /// Calls one registry on behalf of one key. Clones are cheap, and share the anti-replay counter and
@@ -324,7 +327,13 @@ impl RegistryClient {
             anti_replay_counter: Mutex::new(0),
             registry_nonce: parking_lot::Mutex::default(),
             last_presence_failure: parking_lot::Mutex::default(),
+            audience: parking_lot::Mutex::default(),
         })))
+    }
+
+    /// Lets `audience` learn from each answer to a heartbeat whether the chain is private.
+    pub(super) fn inform(&self, audience: Audience) {
+        *self.0.audience.lock() = audience;
     }
 
     /// Returns the key that signs the calls.
@@ -515,8 +524,14 @@ impl RegistryClient {
     /// See [`RegistryCallError`].
     pub async fn heartbeat(&self, beat: &Heartbeat) -> Result<HealthResponse, RegistryCallError> {
         let answer = self
-            .post(UnsignedRegistryCall::post("/health", beat)?)
+            .post::<HealthResponse>(UnsignedRegistryCall::post("/health", beat)?)
             .await;
+        if let Ok(health) = &answer {
+            self.0
+                .audience
+                .lock()
+                .learn_from_registry(health.is_private);
+        }
         *self.0.last_presence_failure.lock() = answer.as_ref().err().map(ToString::to_string);
         answer
     }

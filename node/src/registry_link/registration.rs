@@ -59,6 +59,8 @@ impl RegistryLink {
             identity.key.clone(),
             settings.join_token_file.clone(),
         )?;
+        client.inform(config.rpc_access.audience.clone());
+
         Ok(Self {
             client,
             identity,

@@ -270,6 +270,7 @@ fn heartbeat(node: &Node, seq: u64, epoch_ends: Vec<CommitCertificate>) -> Heart
         head_block_builder: status.head_block_builder,
         tx_pool_size: pool.transaction_count,
         nonce_gapped_tx_count: pool.transaction_count - pool.executable_count,
+        lacks_credential: node.lacks_credential(),
         is_data_directory_lost: node.data_dir.has_vanished(),
         is_archive_node: node.keeps_all_state
             && status
@@ -416,6 +417,7 @@ async fn apply_updates(
                 }
             }
             PresenceUpdate::Answered(health) => {
+                node.branch_evidence.note_answer(&node.data_dir, &health);
                 node.engine.deliver_frontier_proofs(
                     health
                         .frontier_proofs

@@ -333,6 +333,7 @@ pub fn beat(i: u8, seq: u64, height: u64) -> Heartbeat {
         configured_oldest_block: Height(1),
         damaged_block_ranges: axolotl_common::BlockRanges::default(),
         tls_expires_unix_s: None,
+        lacks_credential: false,
         pending_governance_proposal: None,
         txpools_copied_up_to_epoch: Epoch(u64::MAX),
         state_history: Default::default(),

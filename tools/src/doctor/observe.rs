@@ -21,11 +21,11 @@ use axolotl_common::{
 };
 use axolotl_files::read_if_exists;
 use axolotl_genesis::read_served;
-use axolotl_service::{bearer::BearerToken, http_client::TlsTrust, rpc_access::read_plain_token};
+use axolotl_service::http_client::TlsTrust;
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES};
 use axolotl_userfile::time::format_duration;
 use futures::future::join_all;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::net::TcpStream;
 
 use super::DoctorArgs;
@@ -44,8 +44,6 @@ pub struct DoctorObservations {
     pub stored_genesis_hash: Option<Result<Hash, ObservationError>>,
     /// How the chain's genesis differs from the expected template; `None` if nothing was compared.
     pub genesis_template_differences: Option<Result<Vec<String>, ObservationError>>,
-    /// The warning of a follower or gateway at these ports that republishes a private chain.
-    pub republishing_warning: Option<String>,
     /// The health conditions that a consortium member's or follower's own nodes report. `None` if
     /// the registry's status is read instead.
     pub own_node_conditions: Option<Vec<HealthCondition>>,
@@ -153,13 +151,12 @@ pub async fn observe(
     let token = args.rpc_token.read()?;
     let client = client_with_token(TlsTrust::Everybody, token.as_ref(), args.timeout)?;
 
-    let (registry, http, p2p, rpc_and_node, template_differences, republishing_warning) = tokio::join!(
+    let (registry, http, p2p, rpc_and_node, template_differences) = tokio::join!(
         async { observe_replicas(registry_client?, args.timeout).await },
         http_listener(format!("http://{}/livez", at(args.http_port)), args.timeout),
         tokio::time::timeout(args.timeout, TcpStream::connect(at(args.p2p_port))),
         probe_rpc_port(client, at(args.rpc_port)),
         compare_with_template(args, registry_client),
-        fetch_republishing_warning(args, host),
     );
 
     let (rpc, node) = rpc_and_node?;
@@ -178,31 +175,8 @@ pub async fn observe(
         disk: disk(args.data_dir.as_deref(), home),
         stored_genesis_hash: args.data_dir.as_deref().and_then(stored_genesis_hash),
         genesis_template_differences: template_differences,
-        republishing_warning,
         own_node_conditions: None,
     })
-}
-
-/// Returns the warning of a follower or gateway that republishes a private chain.
-///
-/// Asks the running process, because `doctor` cannot see the flags that the process was started
-/// with. A follower serves its status on the HTTP port, and a gateway on the JSON-RPC port.
-async fn fetch_republishing_warning(args: &DoctorArgs, host: IpAddr) -> Option<String> {
-    let token_file = args.registry.read_token_file.as_deref();
-    let read_token = token_file.and_then(|file| read_plain_token(file).ok());
-
-    let ask = async |port, token: Option<&BearerToken>| {
-        let client = client_with_token(TlsTrust::Everybody, token, args.timeout).ok()?;
-        let (_, answer) = get_local(&client, SocketAddr::new(host, port), "/status").await;
-        let status: Value = answer.ok()?.json().await.ok()?;
-        status["republishing"].as_str().map(str::to_owned)
-    };
-
-    let (of_follower, of_gateway) = tokio::join!(
-        ask(args.http_port, read_token.as_ref()),
-        ask(args.rpc_port, None)
-    );
-    of_follower.or(of_gateway)
 }
 
 /// Returns what listens on the JSON-RPC port, and the status that a node reports there.

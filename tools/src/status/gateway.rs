@@ -11,8 +11,8 @@ use axolotl_client::{
     registry::{RegistryClient, RegistryRefusal},
 };
 use axolotl_common::registry_api::Notice;
-use axolotl_service::{http_client::TlsTrust, url_secrets};
-use reqwest::{Client, Response, Url};
+use axolotl_service::{bearer::BearerToken, http_client::TlsTrust, url_secrets};
+use reqwest::{Client, Response, StatusCode, Url};
 use serde::{Deserialize, Serialize};
 use tokio::net::lookup_host;
 
@@ -44,6 +44,9 @@ pub(crate) struct GatewayStatus {
     #[serde(rename = "detail")]
     not_ready_reason: Option<String>,
     pub(crate) warnings: Vec<Notice>,
+    /// Whether the warnings are unknown, because the gateway demands its read token.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    are_warnings_refused: bool,
     /// The gateway's nodes that are down or not ready.
     #[serde(skip)]
     pub(crate) unready_nodes: Vec<String>,
@@ -55,6 +58,8 @@ struct GatewaySelfStatus {
     warnings: Vec<Notice>,
     #[serde(default)]
     unready_nodes: Vec<String>,
+    #[serde(skip)]
+    is_refused: bool,
 }
 
 /// What a registry's settings say about the gateway.
@@ -77,6 +82,7 @@ impl GatewayStatus {
         registry: &RegistryClient,
         is_in_compose: bool,
         trust: TlsTrust,
+        read_token: Option<&BearerToken>,
         timeout: Duration,
     ) -> anyhow::Result<Option<Self>> {
         let settings = match registry.fetch("/dashboard/settings.json").await {
@@ -89,7 +95,9 @@ impl GatewayStatus {
         let local_host = loopback_host(registry.urls().current().reveal());
         match (configured, local_host) {
             (Ok(ConfiguredGateway::Origin { origin }), _) => {
-                Self::at(&origin, trust, timeout).await.map(Some)
+                Self::at(&origin, trust, read_token, timeout)
+                    .await
+                    .map(Some)
             }
             // The configured port is the one that Compose publishes on the host. From inside a
             // container, the gateway is reached by its service name instead.
@@ -99,14 +107,23 @@ impl GatewayStatus {
                     .ok()
                     .and_then(|mut addresses| addresses.next());
                 match resolved {
-                    Some(address) => Self::local(address, timeout).await.map(Some),
-                    None => Self::at(&format!("http://{COMPOSE_SERVICE}"), trust, timeout)
+                    Some(address) => Self::local_with(address, read_token, timeout)
                         .await
                         .map(Some),
+                    None => Self::at(
+                        &format!("http://{COMPOSE_SERVICE}"),
+                        trust,
+                        read_token,
+                        timeout,
+                    )
+                    .await
+                    .map(Some),
                 }
             }
             (Ok(ConfiguredGateway::Port(port)), Some(host)) => {
-                Self::local((host, port).into(), timeout).await.map(Some)
+                Self::local_with((host, port).into(), read_token, timeout)
+                    .await
+                    .map(Some)
             }
             _ => Ok(None),
         }
@@ -114,7 +131,15 @@ impl GatewayStatus {
 
     /// Probes a gateway of this machine, with or without TLS.
     pub(crate) async fn local(address: SocketAddr, timeout: Duration) -> anyhow::Result<Self> {
-        let http = client_with_token(TlsTrust::Everybody, None, timeout)?;
+        Self::local_with(address, None, timeout).await
+    }
+
+    async fn local_with(
+        address: SocketAddr,
+        read_token: Option<&BearerToken>,
+        timeout: Duration,
+    ) -> anyhow::Result<Self> {
+        let http = client_with_token(TlsTrust::Everybody, read_token, timeout)?;
         let (url, response) = get_local(&http, address, READINESS_PATH).await;
         Ok(Self::new(&http, url.trim_end_matches(READINESS_PATH), response).await)
     }
@@ -132,9 +157,14 @@ impl GatewayStatus {
     }
 
     /// Probes a gateway, and verifies its certificate as a client would.
-    pub(crate) async fn at(url: &str, trust: TlsTrust, timeout: Duration) -> anyhow::Result<Self> {
+    pub(crate) async fn at(
+        url: &str,
+        trust: TlsTrust,
+        read_token: Option<&BearerToken>,
+        timeout: Duration,
+    ) -> anyhow::Result<Self> {
         let url = url.trim_end_matches('/');
-        let http = client_with_token(trust, None, timeout)?;
+        let http = client_with_token(trust, read_token, timeout)?;
         let request = http.get(format!("{url}{READINESS_PATH}"));
         Ok(Self::new(&http, url, request.send().await).await)
     }
@@ -175,6 +205,7 @@ impl GatewayStatus {
             state,
             not_ready_reason: detail,
             warnings: self_status.warnings,
+            are_warnings_refused: self_status.is_refused,
             unready_nodes: self_status.unready_nodes,
         }
     }
@@ -189,6 +220,9 @@ impl fmt::Display for GatewayStatus {
         let detail = self.not_ready_reason.as_deref().unwrap_or_default();
         write!(f, "Gateway {}: ", self.url)?;
         match self.state {
+            GatewayState::Ready if self.are_warnings_refused => {
+                f.write_str("ready (its warnings need its read token: pass --read-token-file)")
+            }
             GatewayState::Ready => f.write_str("ready"),
             GatewayState::Unready => write!(f, "NOT READY ({detail})"),
             GatewayState::Unreachable => write!(f, "UNREACHABLE ({detail})"),
@@ -198,6 +232,12 @@ impl fmt::Display for GatewayStatus {
 
 async fn fetch_self_status(http: &Client, url: &str) -> reqwest::Result<GatewaySelfStatus> {
     let response = http.get(format!("{url}/status")).send().await?;
+    if response.status() == StatusCode::UNAUTHORIZED {
+        return Ok(GatewaySelfStatus {
+            is_refused: true,
+            ..GatewaySelfStatus::default()
+        });
+    }
     response.json().await
 }
 

@@ -117,6 +117,10 @@ fn conditions_of_gateway(gateway: &GatewayStatus) -> Vec<HealthCondition> {
     found.extend(unready.map(|node| NodeFault::GatewayNodeUnready { node }.raise()));
 
     let warnings = gateway.warnings.iter().cloned();
-    found.extend(warnings.map(|why| NodeFault::GatewayWarning { why }.raise()));
+    found.extend(warnings.map(|why| match why.code.as_str() {
+        // This one only awaits a choice, and so must not hold up an upgrade.
+        "no_credential" => raise(why),
+        _ => NodeFault::GatewayWarning { why }.raise(),
+    }));
     found
 }

@@ -71,7 +71,7 @@ export class Gateway {
     return response;
   }
 
-  /** Reads a route that needs no token, such as "status". */
+  /** Reads a route without a token, such as "readyz". */
   async get(path) {
     const response = await this.#fetch(`${this.url.replace(/\/$/, "")}/${path}`, { cache: "no-store" });
     if (!response.ok) throw new Unreachable(`HTTP ${response.status}`);

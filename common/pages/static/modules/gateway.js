@@ -6,7 +6,7 @@ import { el } from "./dom.js";
 import { number } from "./format.js";
 import { t } from "./language.js";
 
-/** @typedef {{nodes: number, warnings: {message: string}[]}} Status */
+/** @typedef {{nodes: number | null, warnings: {message: string}[]}} Status */
 
 const REFRESH_MS = 5_000;
 /** Metrics, without `axolotl_` and `_total`. They are also the keys of their texts. */
@@ -23,6 +23,12 @@ async function readStatus(gateway) {
   const { nodes, warnings } = JSON.parse(await gateway.get("status"));
   // Throws if another server answered.
   return { nodes, warnings: [...warnings] };
+}
+
+/** Asks the probe of a gateway whose status needs its read token. @param {Gateway} gateway @returns {Promise<Status | null>} */
+async function readProbe(gateway) {
+  const answer = await gateway.get("readyz").catch(() => "");
+  return answer === "ok" ? { nodes: null, warnings: [] } : null;
 }
 
 export class GatewayCard {
@@ -47,7 +53,7 @@ export class GatewayCard {
     if (this.#isReading) return;
     this.#isReading = true;
     // A proxy may withhold the metrics alone.
-    const [status, metrics] = await Promise.all([readStatus(this.#gateway).catch(() => null), this.#gateway.get("metrics").catch(() => "")]);
+    const [status, metrics] = await Promise.all([readStatus(this.#gateway).catch(() => readProbe(this.#gateway)), this.#gateway.get("metrics").catch(() => "")]);
     this.#isReading = false;
     this.#reading = { status, metrics };
     this.#show();
@@ -56,13 +62,14 @@ export class GatewayCard {
   #show() {
     if (!this.#reading) return this.#root.replaceChildren(el("p", { class: "muted" }, t("connecting")));
     const { status, metrics } = this.#reading;
-    const state = status ? (status.nodes ? "gateway_ready" : "gateway_unready") : "unreachable";
+    const isReady = status !== null && status.nodes !== 0;
+    const state = status ? (isReady ? "gateway_ready" : "gateway_unready") : "unreachable";
     /** @param {string} key @param {string} value */
     const figure = (key, value) => el("div", { "data-figure": key }, el("dt", {}, t(key)), el("dd", {}, value));
     const parts = [
-      el("p", {}, el("span", { class: `badge ${status?.nodes ? "good" : "bad"}` }, t(state)), " ", el("code", {}, this.#gateway.url)),
+      el("p", {}, el("span", { class: `badge ${isReady ? "good" : "bad"}` }, t(state)), " ", el("code", {}, this.#gateway.url)),
       status
-        ? el("dl", {}, figure("gateway_nodes", number(status.nodes)), COUNTERS.map((name) => figure(name, counter(metrics, name))))
+        ? el("dl", {}, figure("gateway_nodes", status.nodes === null ? "–" : number(status.nodes)), COUNTERS.map((name) => figure(name, counter(metrics, name))))
         : el("p", { class: "muted" }, t("gateway_advice", { origin: location.origin })),
       ...(status?.warnings ?? []).map(({ message }) => el("p", { class: "notice", lang: "en" }, message)),
     ];

@@ -321,3 +321,20 @@ fn under_the_crash_model_the_strict_check_fails_until_the_member_accepts_it() {
         assert_eq!(Vec::from_iter(found), Vec::from_iter(expected));
     }
 }
+
+#[test]
+fn a_missing_token_names_the_node_and_only_awaits_a_choice() {
+    let node = NodeObservations {
+        lacks_credential: true,
+        ..validator()
+    };
+
+    let conditions = node.conditions();
+    let [raised] = conditions.as_slice() else {
+        panic!("{conditions:?}");
+    };
+    assert_eq!(raised.code, "no_credential");
+    assert_eq!(raised.data, Some(serde_json::json!({ "node": "node1" })));
+    assert!(raised.awaits_choice);
+    assert!(raised.fails(crate::registry_api::StatusCheckStrictness::Check));
+}

@@ -153,6 +153,8 @@ async fn heartbeat(
         return problem_of(StatusCode::NOT_FOUND, problem::UNKNOWN_NODE);
     }
     Json(HealthResponse {
+        branch_point: None,
+        is_private: true,
         frontier_proofs: FrontierProofs::default(),
         is_still_ordered_not_to_vote: false,
         epochs_lacking_end_certificate: Vec::new(),
@@ -321,6 +323,7 @@ async fn a_forgotten_node_registers_again_and_its_heartbeats_go_on() {
             configured_oldest_block: Height(0),
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expires_unix_s: None,
+            lacks_credential: false,
             pending_governance_proposal: None,
             txpools_copied_up_to_epoch: Epoch(0),
             state_history: Default::default(),
@@ -402,6 +405,7 @@ async fn a_trigger_sends_a_heartbeat_ahead_of_schedule() {
             configured_oldest_block: Height(0),
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expires_unix_s: None,
+            lacks_credential: false,
             pending_governance_proposal: None,
             txpools_copied_up_to_epoch: Epoch(0),
             state_history: Default::default(),

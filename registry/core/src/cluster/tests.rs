@@ -17,6 +17,7 @@ use axolotl_common::{
 use super::Cluster;
 use crate::{
     Now,
+    features::health::warnings::{OperatorWarning, credential_warning},
     kernel::{
         fleet::backoff::RestartUrgency,
         handlers::{
@@ -166,6 +167,7 @@ fn beat_reaching(state: &mut Cluster, now: Now, i: u8, height: u64, others: &[u8
         configured_oldest_block: state.kernel.membership.origin().first_block(),
         damaged_block_ranges: axolotl_common::BlockRanges::default(),
         tls_expires_unix_s: None,
+        lacks_credential: false,
         pending_governance_proposal: None,
         txpools_copied_up_to_epoch: EVERY_POOL_COPIED,
         state_history: Default::default(),
@@ -734,4 +736,25 @@ fn an_unapproved_nodes_report_does_not_keep_a_silent_validator_from_failing() {
             expected
         );
     }
+}
+
+#[test]
+fn a_node_without_a_token_is_named_unless_the_chain_is_public() {
+    let mut cluster = state(4);
+    let label = NodeId::numbered(2);
+    beat(&mut cluster, AT, 2, 1);
+    assert_eq!(credential_warning(&cluster.kernel, AT), None);
+
+    let node = cluster.kernel.nodes.all_mut().get_mut(&label).unwrap();
+    node.volatile
+        .last_heartbeat
+        .as_mut()
+        .unwrap()
+        .1
+        .lacks_credential = true;
+    let expected = OperatorWarning::NoCredential { nodes: vec![label] };
+    assert_eq!(credential_warning(&cluster.kernel, AT), Some(expected));
+
+    cluster.kernel.rules.is_declared_public = true;
+    assert_eq!(credential_warning(&cluster.kernel, AT), None);
 }

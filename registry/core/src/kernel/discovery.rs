@@ -115,7 +115,15 @@ pub(crate) fn health(
         _ => (Vec::new(), Vec::new()),
     };
 
+    // A node that refuses clients reports often, so that `backup disown` takes effect at once.
+    let branch_point = head
+        .zip(state.membership.chain())
+        .and_then(|(head, chain)| state.backup_archive_reports.branch_point(chain, head.epoch));
+    let needs_prompt_heartbeat = branch_point.is_some() || is_awaited(state, node);
+
     Some(HealthResponse {
+        branch_point,
+        is_private: !state.rules.is_declared_public,
         frontier_proofs: head
             .map(|head| frontier::proofs_for(state, key, head.epoch))
             .unwrap_or_default(),
@@ -135,7 +143,7 @@ pub(crate) fn health(
             .map(|chain| chain.validators_in_force.epoch())
             .unwrap_or_default(),
         role: candidates::role(state, &node.record, now),
-        heartbeat_interval_ms: next_heartbeat_ms(&state.rules.timings, is_awaited(state, node)),
+        heartbeat_interval_ms: next_heartbeat_ms(&state.rules.timings, needs_prompt_heartbeat),
     })
 }
 

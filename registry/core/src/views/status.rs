@@ -365,6 +365,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
             .fold(kernel.membership.origin().height(), Ord::max),
         leader: kernel.validator_conduct.leader().cloned(),
         recovery: overview.recovery,
+        is_declared_public: kernel.rules.is_declared_public,
         registration_mode: if kernel.rules.is_registration_open {
             "open".to_owned()
         } else {

@@ -84,6 +84,7 @@ fn status(failed: u64) -> StatusResponse {
         height: Height(7),
         leader: None,
         recovery: None,
+        is_declared_public: false,
         registration_mode: "token".to_owned(),
         genesis_hash: None,
         authority: None,

@@ -13,7 +13,6 @@
 //! | `shares` | a flood at a follower of a gas-free chain, beside its other clients |
 //! | `stale` | a follower or validator that is cut off, and the gateway before it |
 //! | `slow_lines` | catching up over 1 Mbit/s, also as an observer, and an upstream that drips |
-//! | `republishing` | the warning of a follower or gateway that serves a private chain without a token |
 //! | `outbound` | `OUTBOUND_PROXY`, also for an old node |
 //! | `inputs` | joined CA files, and lists of URLs |
 //! | `timelines` | a chain that was restarted below a follower's head, or that halts |
@@ -29,7 +28,6 @@ mod outbound;
 mod own_blocks;
 mod parity;
 mod proxy;
-mod republishing;
 mod shares;
 mod slow_lines;
 mod stale;

@@ -74,7 +74,6 @@ fn facts() -> DoctorObservations {
         },
         stored_genesis_hash: Some(Ok(Hash([7; 32]))),
         genesis_template_differences: None,
-        republishing_warning: None,
         own_node_conditions: None,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    path::Path,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
@@ -95,7 +95,7 @@ impl OwnEndpoints {
     ) -> anyhow::Result<MemberSurvey> {
         let of_gateway = async {
             match &self.gateway_url {
-                Some(url) => ask_gateway(url, sources, timeout).await.map(Some),
+                Some(url) => ask_gateway(url, chain, sources, timeout).await.map(Some),
                 None => Ok(None),
             }
         };
@@ -127,12 +127,7 @@ impl OwnEndpoints {
             return Ok(Vec::new());
         };
 
-        // On a member's machine, default to the read token in the site directory, which the
-        // settings there do not name.
-        let site_token = Path::new(PLAYBOOK_SITE).join("read_token");
-        let token_file = chain.registry.read_token_file.clone();
-        let token_file = token_file.or(is_on_member_machine(sources).then_some(site_token));
-        let token = token_file.map(|file| {
+        let token = read_token_file(chain, sources).map(|file| {
             read_plain_token(&file).with_context(|| format!("--read-token-file {}", file.display()))
         });
 
@@ -144,6 +139,14 @@ impl OwnEndpoints {
         });
         Ok(join_all(answers).await)
     }
+}
+
+/// Returns the file with the read token. On a member's machine it defaults to the one in the site
+/// directory, which the settings of 0.7 do not name.
+fn read_token_file(chain: &ChainArgs, sources: &SettingSources) -> Option<PathBuf> {
+    let site_token = Path::new(PLAYBOOK_SITE).join("read_token");
+    let named = chain.registry.read_token_file.clone();
+    named.or(is_on_member_machine(sources).then_some(site_token))
 }
 
 /// Returns the value of a setting, or `None` if it is unset or empty.
@@ -209,6 +212,7 @@ async fn ask_node(http: &Client, url: &str) -> anyhow::Result<NodeSelfStatus> {
 /// Probes a gateway, and asks it for the status of one of its nodes.
 async fn ask_gateway(
     url: &str,
+    chain: &ChainArgs,
     sources: &SettingSources,
     timeout: Duration,
 ) -> anyhow::Result<(GatewayStatus, NodeAnswer)> {
@@ -221,8 +225,12 @@ async fn ask_gateway(
     };
     let rpc = rpc_client(url, trust.clone(), token.read()?.as_ref(), timeout)?;
 
+    let read_token = read_token_file(chain, sources)
+        .filter(|file| file.is_file())
+        .and_then(|file| read_plain_token(&file).ok());
+
     let (gateway, status) = tokio::join!(
-        GatewayStatus::at(url, trust, timeout),
+        GatewayStatus::at(url, trust, read_token.as_ref(), timeout),
         rpc.get("axolotl_status", json!([true]))
     );
     Ok((gateway?, answer(url, status.map_err(Into::into))))

@@ -291,6 +291,7 @@ impl World {
                     .clone()
                     .with_highest(health.highest_certificate.clone()),
             )?;
+            self.note_branch_point(node, health);
             if !health.is_still_ordered_not_to_vote {
                 self.release(node)?;
             }
@@ -393,6 +394,7 @@ impl World {
             configured_oldest_block: self.origin.first_block(),
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expires_unix_s: None,
+            lacks_credential: false,
             pending_governance_proposal: None,
             txpools_copied_up_to_epoch: ALL_POOLS_COPIED,
             state_history: only_state_at(height.unwrap_or_default()),
@@ -467,6 +469,7 @@ impl World {
             configured_oldest_block: floor.unwrap_or(of_node.disk.chain.oldest),
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expires_unix_s: None,
+            lacks_credential: false,
             pending_governance_proposal: self.proposal_report(node),
             txpools_copied_up_to_epoch: ALL_POOLS_COPIED,
             state_history: StateHistoryReport::default(),

@@ -460,6 +460,7 @@ impl Network {
             configured_oldest_block: Height(1),
             damaged_block_ranges: axolotl_common::BlockRanges::default(),
             tls_expires_unix_s: None,
+            lacks_credential: false,
             pending_governance_proposal: None,
             txpools_copied_up_to_epoch: crate::cluster::tests::EVERY_POOL_COPIED,
             state_history: Default::default(),
