@@ -139,7 +139,7 @@ impl App {
         let has_chain = store.genesis()?.is_some();
         let lost_protective_settings = protection::track(&config, has_chain)
             .inspect_err(|error| {
-                tracing::warn!("cannot compare the settings with the last start's: {error:#}")
+                tracing::warn!("cannot compare the settings with the last start's: {error:#}");
             })
             .unwrap_or_default();
 

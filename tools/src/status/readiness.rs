@@ -4,7 +4,9 @@ use axolotl_client::output::Colour;
 use axolotl_common::{
     NodeId, Zone,
     health::node::NodeFault,
-    registry_api::{HealthCondition, StatusCheckStrictness, StatusResponse, ZoneLossEffect},
+    registry_api::{
+        HealthCondition, Notice, StatusCheckStrictness, StatusResponse, ZoneLossEffect,
+    },
 };
 use axolotl_registry_core::features::health::conditions::{self, ChainFault, raise};
 

@@ -105,12 +105,12 @@ impl Deployment {
         slow.chain(["ADDRESS_INDEX=true".to_owned()]).collect()
     }
 
-    /// Returns the setting with which a member accepts the `crash` model of a chain with owners.
+    /// Returns the setting that accepts a missing backup, and the `crash` model of a chain with owners.
     fn waiver(&self) -> &'static str {
         if self.owners {
-            "WITHOUT=byzantine-model"
+            "WITHOUT=backup,byzantine-model"
         } else {
-            ""
+            "WITHOUT=backup"
         }
     }
 
@@ -275,10 +275,6 @@ impl Deployment {
                 settings += &format!(
                     " BACKUP_URL=$PWD/archive BACKUP_PASSWORD_FILE=$PWD/token AXOLOTL_ENV_FILE=$PWD/{name}.env"
                 );
-            }
-            if !self.archived {
-                let waiver = if self.owners { ",byzantine-model" } else { "" };
-                settings += &format!(" WITHOUT=backup{waiver}");
             }
             if self.etcd {
                 settings += &format!(" STORE_URL=etcd://{store}/chain REPLICA_URL={}", url(place));

@@ -113,7 +113,7 @@ impl Deployment {
             },
         );
         // A check that always fails for a missing backup would satisfy the oracle for no reason.
-        let archive = archive.unwrap_or_else(|| " WITHOUT=backup".to_owned());
+        let archive = archive.unwrap_or_else(|| " WITHOUT=backup,old-history".to_owned());
         format!("BACKUP_PASSWORD_FILE=pass{archive}")
     }
 
