@@ -4,6 +4,7 @@
 //! All of them are plain data with their checks. There is no clock, no randomness except key
 //! generation, and no I/O; `tokio`, `axum` and `libp2p` are not dependencies.
 
+pub mod abandonment;
 pub mod authority;
 pub mod block_ranges;
 pub mod certificate;

@@ -103,4 +103,9 @@ crate::mutants! {
     MotionMovesSeats,
     /// The record of a motion may bar or unbar any key.
     MotionBarsAnybody,
+    /// A node on an abandoned branch serves clients again while a restarted registry has yet to
+    /// read its archive.
+    BranchPointForgotten,
+    /// In a consortium, the operator's archive makes the nodes of all members refuse clients.
+    OperatorStopsMembers,
 }

@@ -68,6 +68,8 @@ pub(crate) struct Node {
     /// not ready, because it is not connected to any other yet.
     is_ready_for_transactions: AtomicBool,
     was_ever_ready: AtomicBool,
+    /// Whether the node refuses clients, because the chain continues without its blocks.
+    is_abandoned: AtomicBool,
     calls_in_flight: AtomicUsize,
     last_answered_at: Mutex<Option<Instant>>,
 }
@@ -88,6 +90,7 @@ impl Node {
             is_head_doubted: AtomicBool::new(false),
             is_ready_for_transactions: AtomicBool::new(false),
             was_ever_ready: AtomicBool::new(false),
+            is_abandoned: AtomicBool::new(false),
             calls_in_flight: AtomicUsize::new(0),
             last_answered_at: Mutex::default(),
         })
@@ -118,6 +121,11 @@ impl Node {
         self.is_ready_for_transactions
             .store(is_ready, Ordering::Relaxed);
         self.was_ever_ready.fetch_or(is_ready, Ordering::Relaxed);
+    }
+
+    /// Records whether the node's last status says that its branch was abandoned.
+    pub(crate) fn set_abandoned(&self, is_abandoned: bool) {
+        self.is_abandoned.store(is_abandoned, Ordering::Relaxed);
     }
 
     /// Returns whether this gateway has ever seen the node ready. A node that never was may be far
@@ -386,6 +394,14 @@ impl Nodes {
         let all = self.all();
         let is_down = |node: &Arc<Node>| node.callable_address.borrow().is_none();
         all.iter().all(|node| is_down(node) || !node.is_witness()) && all.iter().any(is_down)
+    }
+
+    /// Returns whether nodes respond, but only those of an abandoned branch. They stay callable, so
+    /// that clients get an error which names the cause.
+    pub(crate) fn are_abandoned(&self) -> bool {
+        let callable = self.callable();
+        let is_abandoned = |node: &Arc<Node>| node.is_abandoned.load(Ordering::Relaxed);
+        !callable.is_empty() && callable.iter().all(is_abandoned)
     }
 
     /// Returns whether a node responds, and has the blocks to answer clients.

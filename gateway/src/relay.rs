@@ -14,8 +14,8 @@ use axolotl_common::head_mark::HeadMark;
 use axolotl_jsonrpc::{
     merged::DEFERRED,
     reasons::{
-        BLOCK_NOT_HELD, FOLLOWERS_NOT_SERVED, FULL, JOURNAL, NO_ADDRESS_INDEX, SET_ASIDE,
-        STATE_NOT_HELD,
+        ABANDONED_TIMELINE, BLOCK_NOT_HELD, FOLLOWERS_NOT_SERVED, FULL, JOURNAL, NO_ADDRESS_INDEX,
+        SET_ASIDE, STATE_NOT_HELD,
     },
 };
 use axolotl_service::request_id::RequestId;
@@ -651,7 +651,7 @@ pub(crate) fn is_unconfirmed(reply: &Reply) -> bool {
 
 /// Returns whether another node may accept a transaction.
 pub(crate) fn is_send_left_to_others(reply: &Reply) -> bool {
-    is_behind(reply) || is_refused_for(reply, &[JOURNAL, SET_ASIDE])
+    is_behind(reply) || is_refused_for(reply, &[JOURNAL, SET_ASIDE, ABANDONED_TIMELINE])
 }
 
 /// Returns whether another node may give a better answer.
@@ -669,7 +669,12 @@ fn should_try_other_nodes(reply: &Reply, route: &NodeSelection) -> bool {
             return is_behind(reply);
         }
     };
-    is_behind(reply) || is_refused_for(reply, reasons)
+    let is_left_to_others =
+        |reason: &str| reason == ABANDONED_TIMELINE || reasons.contains(&reason);
+    is_behind(reply)
+        || reply
+            .refusal()
+            .is_some_and(|refusal| is_left_to_others(refusal.reason()))
 }
 
 fn is_refused_for(reply: &Reply, reasons: &[&str]) -> bool {

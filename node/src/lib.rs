@@ -20,6 +20,7 @@
 pub mod admin;
 pub mod app;
 mod backfill;
+mod branch;
 mod catch_up;
 pub mod config;
 mod follow;

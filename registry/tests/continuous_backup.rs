@@ -3,10 +3,11 @@
 use std::{collections::BTreeSet, fs, time::Duration};
 
 use axolotl_common::{
-    Hash, Height, NodeId,
+    Epoch, Hash, Height, NodeId,
+    abandonment::BranchPoint,
     registry_api::{
-        ArchiverReportResponse, BLOCKS_PATH, RegisterResponse, SNAPSHOT_TICKET_HEADER,
-        SnapshotReadTicket,
+        ArchiverReportResponse, BLOCKS_PATH, HealthResponse, RegisterResponse,
+        SNAPSHOT_TICKET_HEADER, SnapshotReadTicket,
     },
 };
 use axolotl_registry::store::{self, Store};
@@ -29,7 +30,7 @@ use futures::{StreamExt, future::join_all, stream};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use crate::support::{Answer, Calls, TestRegistry, config, key, request, wait_for};
+use crate::support::{Answer, Calls, TestRegistry, beat, config, key, request, wait_for};
 
 async fn post(api: &Calls, path: &str, body: &Value) -> Answer {
     let token = fs::read_to_string(&api.admin_token).unwrap();
@@ -209,5 +210,40 @@ async fn operator_decisions_in_a_lost_registrys_store_are_carried_over_to_the_re
 
     let registry = TestRegistry::start(home.path(), &["--target-nodes", "5"]).await;
     assert_eq!(registry.api().status().await.target_validators, 5);
+    registry.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_later_timeline_makes_nodes_refuse_clients_unless_a_limited_token_reports_it() {
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("operators");
+    let (archiver, operator) = ("archiver".repeat(8), "operator".repeat(8));
+    fs::write(
+        &file,
+        format!("operator {operator} *\narchiver {archiver} archive\n"),
+    )
+    .unwrap();
+    let flags = ["--admin-token-file", file.to_str().unwrap()];
+    let registry = TestRegistry::start(home.path(), &flags).await;
+    let api = registry.api();
+    api.register_all(4).await;
+
+    let report = json!({ "found": {
+        "timeline": 0,
+        "frontier": { "timeline": 64, "epoch": 64, "height": 9 },
+        "timelines": [{ "epoch": 64, "record": Hash([7; 32]), "first": 8, "adopts": null }],
+    } });
+    let point = BranchPoint {
+        epoch: Epoch(64),
+        base: Height(7),
+    };
+    for (seq, token, expected) in [(100, archiver, None), (101, operator, Some(point))] {
+        let request = api.http.post(format!("{}/backup/progress", api.url));
+        let answer = api.send(request.bearer_auth(token).json(&report)).await;
+        assert_eq!(answer.unwrap().status, 200);
+
+        let health: HealthResponse = api.beat(&key(1), &beat(1, seq, 9)).await.json();
+        assert_eq!(health.branch_point, expected);
+    }
     registry.stop().await;
 }

@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_client::json_rpc::JsonRpcClient;
+use axolotl_client::json_rpc::{JsonRpcClient, RpcError};
 use axolotl_common::{Epoch, Hash, Height, PublicKey, Round, VoteKind};
 use axolotl_consensus::{LogEntry, LogRecord, message::Vote};
 use axolotl_storage::ConsensusLog;
@@ -305,6 +305,37 @@ fn consensus_logs(home: &Path) -> anyhow::Result<Vec<PathBuf>> {
     }
     found.sort();
     Ok(found)
+}
+
+/// Checks that a node or gateway refuses as one does whose branch was abandoned between two
+/// transactions.
+///
+/// # Errors
+/// When it gives the lost receipt or its head, or refuses the kept receipt.
+pub async fn refuses_abandoned(
+    node: &JsonRpcClient,
+    kept: Acknowledged,
+    lost: Acknowledged,
+) -> anyhow::Result<()> {
+    let answers = [
+        node.receipt(lost.hash).await.map(drop),
+        node.latest_block().await.map(drop),
+    ];
+    for answer in answers {
+        let is_refused = matches!(
+            &answer,
+            Err(RpcError::Refused { reason: Some(reason), .. }) if reason == "abandoned_timeline"
+        );
+        ensure!(is_refused, "{answer:?}");
+    }
+
+    let receipt = node.receipt(kept.hash).await?;
+    let block = receipt.map(|receipt| receipt.block_hash);
+    ensure!(
+        block == Some(kept.block_hash),
+        "the kept receipt is in {block:?}"
+    );
+    Ok(())
 }
 
 #[cfg(test)]

@@ -24,3 +24,5 @@ pub const HISTORY_UNAVAILABLE: &str = "history_unavailable";
 pub const FOLLOWERS_NOT_SERVED: &str = "followers_not_served";
 /// A follower has no upstream to forward the call to.
 pub const NO_UPSTREAM: &str = "no_upstream";
+/// The node has proof that the chain continues without its blocks.
+pub const ABANDONED_TIMELINE: &str = "abandoned_timeline";

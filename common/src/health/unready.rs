@@ -76,7 +76,7 @@ pub enum Unready {
         /// Height of the head.
         height: Height,
     },
-    /// The chain was restarted or recovered by force below this follower's head.
+    /// The chain was restarted or recovered by force below this node's head.
     AbandonedTimeline {
         /// The epoch that the restart or forced recovery began.
         epoch: Epoch,
@@ -85,6 +85,8 @@ pub enum Unready {
         /// Height of this node's head.
         height: Height,
     },
+    /// An epoch record or a certificate contradicts this node's blocks.
+    ConflictingChain,
     /// The node is shutting down.
     Stopping,
 }
@@ -98,6 +100,7 @@ impl Unready {
                 | Self::FetchingBlocks { .. }
                 | Self::BlocksPruned { .. }
                 | Self::AbandonedTimeline { .. }
+                | Self::ConflictingChain
         )
     }
 
@@ -160,6 +163,7 @@ impl Unready {
                 base: Height(20),
                 height,
             },
+            Self::ConflictingChain,
             Self::Stopping,
         ]
     }
@@ -231,7 +235,12 @@ impl fmt::Display for Unready {
             } => write!(
                 f,
                 "the chain continues from block {base} with epoch {epoch}, without this node's blocks up to {height}; stop this \
-                 node, move its data directory away and keep it, and start again"
+                 node, move its data directory away and keep it, and start again. If that epoch is a rehearsal's, see \
+                 `axolotl backup disown`"
+            ),
+            Self::ConflictingChain => f.write_str(
+                "an epoch record or a certificate contradicts this node's blocks; keep its data directory, and see \
+                 `axolotl conflict show`",
             ),
             Self::Stopping => f.write_str("shutting down"),
         }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::{
-    Approval, Frontier,
+    Approval, Frontier, TimelineAncestry,
     authority::Appointment,
     certificate::CommitCertificate,
     crypto::{PublicKey, Signature, domain, sign_bytes},
@@ -238,6 +238,11 @@ pub struct BackupArchiveEnd {
     /// timeline that is not disowned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub frontier: Option<Frontier>,
+    /// The timelines that lead to `frontier`, the oldest first. They show where the chain has left
+    /// this site's branch. Ignored if the caller's token is limited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Option<Vec<Object>>)]
+    pub timelines: Option<TimelineAncestry>,
     /// The validators at `frontier`.
     #[serde(rename = "validators", default, skip_serializing_if = "Vec::is_empty")]
     pub frontier_validators: Vec<PublicKey>,

@@ -36,6 +36,7 @@ use super::{
 /// Executes one call.
 pub(super) async fn call(rpc: &RpcCall, method: &str, params: &Params<'_>) -> Answer {
     routing(method).ok_or_else(|| envelope::unknown_method(method))?;
+    rpc.check_method_on_branch(method)?;
     let _memory = rpc.params_budget.reserve(rpc.caller.client, params).await?;
 
     if let Some(forwarder) = &rpc.forwarder

@@ -68,7 +68,12 @@ pub(super) fn status(rpc: &RpcCall) -> Answer {
     if !rpc.caller.wants_short_answers {
         return rpc.json(&status);
     }
-    rpc.json(&minimal_status(&status))
+
+    let mut minimal = minimal_status(&status);
+    if rpc.context.node.abandonment().is_some() {
+        minimal["abandoned"] = true.into();
+    }
+    rpc.json(&minimal)
 }
 
 /// Returns only the fields of a status that a gateway reads.

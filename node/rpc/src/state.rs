@@ -86,7 +86,7 @@ impl RpcServerState {
         // An abandoned node knows neither the chain's head, nor which hashes the chain lacks.
         match (height, block) {
             (None, _) | (_, BlockParam::Latest | BlockParam::Pending) => {
-                self.check_not_abandoned()?
+                self.check_not_abandoned()?;
             }
             (Some(height), _) => self.check_branch(height)?,
         }

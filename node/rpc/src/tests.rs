@@ -1,5 +1,6 @@
 //! A chain of one validator in a temporary directory, and the tests that need one.
 
+mod abandoned;
 mod access;
 mod calls;
 mod followers;
@@ -33,6 +34,7 @@ use axolotl_chain::{Chain, StorageOptions};
 use axolotl_common::{
     CommitCertificate, Epoch, Hash, Height, KeyPair, Member, NodeId, PublicKey, Round,
     SupportedVersions, VolumeId, VoteKind,
+    abandonment::Abandonment,
     certificate::vote_sign_bytes,
     genesis::{DEV_CHAIN_ID, GenesisDocument, dev_genesis},
     registry_api::NodeSelfStatus,
@@ -70,6 +72,8 @@ pub(super) struct Fixture {
     pub(super) syncing: Arc<AtomicBool>,
     /// Whether the node says that it still fetches older blocks.
     pub(super) lacks_history: Arc<AtomicBool>,
+    /// Why the node says that its blocks are not final.
+    abandonment: Arc<Mutex<Option<Abandonment>>>,
     /// Transactions handed on to be gossiped.
     pub(super) submitted: Arc<AtomicUsize>,
     /// The first development account.
@@ -129,6 +133,7 @@ impl Fixture {
         .unwrap();
         let syncing = Arc::new(AtomicBool::new(false));
         let lacks_history = Arc::new(AtomicBool::new(false));
+        let abandonment = Arc::default();
         let submitted = Arc::new(AtomicUsize::new(0));
         let context = RpcContext {
             txpool: TxPool::new(spec, TxPoolLimits::default()),
@@ -137,6 +142,7 @@ impl Fixture {
                 key: validator.public(),
                 syncing: Arc::clone(&syncing),
                 lacks_history: Arc::clone(&lacks_history),
+                abandonment: Arc::clone(&abandonment),
                 submitted: Arc::clone(&submitted),
             }),
             chain,
@@ -149,6 +155,7 @@ impl Fixture {
             context,
             syncing,
             lacks_history,
+            abandonment,
             submitted,
             account: DEV_KEY.parse().unwrap(),
             validator,
@@ -284,12 +291,17 @@ struct StandIn {
     key: PublicKey,
     syncing: Arc<AtomicBool>,
     lacks_history: Arc<AtomicBool>,
+    abandonment: Arc<Mutex<Option<Abandonment>>>,
     submitted: Arc<AtomicUsize>,
 }
 
 impl NodeHandle for StandIn {
     fn announce(&self, _tx: Tx) {
         self.submitted.fetch_add(1, Ordering::SeqCst);
+    }
+
+    fn abandonment(&self) -> Option<Abandonment> {
+        *self.abandonment.lock()
     }
 
     fn serves_followers(&self) -> bool {

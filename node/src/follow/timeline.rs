@@ -1,8 +1,8 @@
 //! Detects that the chain has continued without this node's newest blocks, because of a restart or
 //! a forced recovery below the node's head.
 //!
-//! The epoch record is validated as a peer would validate it. A follower then only reports the
-//! conflict, because its blocks may be the last copy of what the chain lost.
+//! The epoch record is validated as a peer would validate it. A follower then deletes nothing,
+//! because its blocks may be the last copy of what the chain lost.
 
 use std::{
     convert::Infallible,
@@ -12,7 +12,8 @@ use std::{
 use anyhow::Context;
 use axolotl_chain::Chain;
 use axolotl_common::{
-    Hash, SignedRecord,
+    Hash, Height, SignedRecord,
+    abandonment::{Abandonment, BranchPoint},
     recovery::{
         AdoptedBlockExecution, AdoptedBlockFault, ChainRestartFault, DraftSignatureChecks,
         ExecutedAdoptedBlock, InvalidRecord, RecordRejection, RecordValidationError,
@@ -28,7 +29,7 @@ const ABANDONMENT_RECORD: &str = "abandoned";
 #[derive(Default)]
 pub(crate) struct TimelineAbandonment {
     /// A record that owners, offline keys or witnesses back. It is stored on disk, and the node
-    /// stops following.
+    /// stops following and refuses clients.
     independently_backed_record: OnceLock<Arc<SignedRecord>>,
     /// A record that only the authority signed, whose key may be stolen. The node still follows
     /// other upstreams, and forgets the record when it restarts.
@@ -53,6 +54,26 @@ impl TimelineAbandonment {
         self.independently_backed_record
             .get()
             .or(self.authority_only_record.get())
+    }
+
+    /// Returns where the chain has left this node's timeline, unless only the authority says so.
+    pub(crate) fn proven(&self) -> Option<Abandonment> {
+        let record = &self.independently_backed_record.get()?.record;
+
+        // A block that the record adopts may differ from this node's block at that height.
+        let adopts_block = record
+            .lost_epoch_handover
+            .as_ref()
+            .is_some_and(|handover| handover.finalizes_locked_base_block);
+        let base = record
+            .starts_after_height
+            .0
+            .saturating_sub(adopts_block.into());
+
+        Some(Abandonment::Timeline(BranchPoint {
+            epoch: record.number,
+            base: Height(base),
+        }))
     }
 
     pub(super) fn is_proven(&self) -> bool {

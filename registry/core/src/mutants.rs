@@ -143,6 +143,10 @@ axolotl_common::mutants! {
     EpochEndsNotStored,
     /// The registry ignores a later epoch in the archive.
     LaterArchiveIgnored,
+    /// Nodes are not shown where a later timeline in the archive has left theirs.
+    BranchPointWithheld,
+    /// A later timeline without a certified block makes nodes refuse clients.
+    UncertifiedTimelineProves,
     /// Validators of an epoch that the store lacks are not sent the archive's last certificate.
     ArchivedHeadWithheld,
     /// A validator that no record in the store names is not held after a restart of the chain.

@@ -448,7 +448,14 @@ pub(super) async fn progress(
     State(api): State<ApiState>,
     call: OperatorCall,
 ) -> Result<Json<ArchiverReportResponse>, ApiError> {
-    let report: ArchiverReport = call.json()?;
+    let mut report: ArchiverReport = call.json()?;
+
+    // The registry cannot check a report, and the timelines would make every node refuse clients.
+    if call.has_limited_token()
+        && let Some(end) = &mut report.archive_end
+    {
+        end.timelines = None;
+    }
     let receipt = api.registry.archive_progressed(report).await?;
 
     // Unreadable settings change the revision too, and the resulting backup reports the error.

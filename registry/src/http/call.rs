@@ -12,6 +12,7 @@ use axolotl_registry_core::VerifiedCaller;
 use axolotl_service::{
     bearer::BearerToken,
     http_server::{BodyBudget, BodyError, BudgetedBody, BusyConnectionGuard, Connection},
+    rpc_access::AdminScope,
 };
 use axum::{
     Extension,
@@ -226,7 +227,7 @@ pub(super) struct OnControlSocket {
 
 /// A call of an operator. The body is read only after the operator is authenticated.
 #[derive(Debug)]
-pub(super) struct OperatorCall(ReceivedRequest);
+pub(super) struct OperatorCall(ReceivedRequest, Option<AdminScope>);
 
 impl FromRequest<ApiState> for OperatorCall {
     type Rejection = ApiError;
@@ -241,7 +242,7 @@ impl FromRequest<ApiState> for OperatorCall {
         audit::record(&actor, &call, api).await?;
         check_scope(actor.scope, &call.parts)?;
         call.check_mutating()?;
-        Ok(Self(call))
+        Ok(Self(call, actor.scope))
     }
 }
 
@@ -249,6 +250,11 @@ impl OperatorCall {
     /// Reads the body.
     pub(super) fn json<T: DeserializeOwned>(&self) -> Result<T, RequestFault> {
         self.0.json()
+    }
+
+    /// Returns whether the caller's token is limited to one job.
+    pub(super) fn has_limited_token(&self) -> bool {
+        self.1.is_some()
     }
 
     /// Returns whether the caller is the user who runs the registry, rather than just a holder of

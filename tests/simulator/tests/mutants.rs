@@ -251,6 +251,25 @@ fn detects_a_registry_letting_rolled_back_validators_vote_before_it_has_read_the
 }
 
 #[test]
+fn detects_a_receipt_from_a_branch_that_is_proven_abandoned() {
+    let setup = histories::continued_elsewhere;
+    finds(OfRegistry::BranchPointWithheld, "dead_receipt", 8, setup);
+    finds(OfAll::BranchPointForgotten, "dead_receipt", 8, setup);
+}
+
+#[test]
+fn detects_clients_being_refused_over_a_mere_report_of_another_branch() {
+    let setup = histories::continued_elsewhere;
+    finds(
+        OfRegistry::UncertifiedTimelineProves,
+        "interrupted",
+        8,
+        setup,
+    );
+    finds(OfAll::OperatorStopsMembers, "interrupted", 8, setup);
+}
+
+#[test]
 fn detects_a_validator_halted_by_a_false_proof_that_it_is_behind() {
     finds(Mutant::FrontierUnverified, "progress", 3, thefts::misled);
     finds(OfAll::SignatureEndsEpoch, "progress", 3, thefts::misled);

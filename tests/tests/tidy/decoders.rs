@@ -38,6 +38,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "the node's own record of a few numbers, behind a checksum",
     ),
     (
+        "node/src/branch.rs",
+        "the node's own record of two numbers, behind a checksum",
+    ),
+    (
         "node/storage/src/block_log/marks.rs",
         "the node's own file of a few numbers; an unreadable one counts as the worst case",
     ),

@@ -106,9 +106,10 @@ const ORDERED_LATER: [&str; 1] = ["node/ledger/src/execution/database.rs"];
 const ALL: &str = "*";
 
 /// Modules of the node that are no packages of their own, each with the others that it may use.
-const NODE_MODULES: [(&str, &[&str]); 25] = [
+const NODE_MODULES: [(&str, &[&str]); 26] = [
     ("admin", &[]),
     ("backfill", &["node"]),
+    ("branch", &[]),
     ("catch_up", &[]),
     ("config", &[]),
     ("follow", &["admin", "config"]),
@@ -120,6 +121,7 @@ const NODE_MODULES: [(&str, &[&str]); 25] = [
         "node",
         &[
             "admin",
+            "branch",
             "catch_up",
             "follow",
             "history",

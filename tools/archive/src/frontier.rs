@@ -155,6 +155,7 @@ impl ArchiveEndWatcher {
 
         Ok(BackupArchiveEnd {
             frontier: Some(newest.frontier()),
+            timelines: Some(newest.timelines.clone()),
             frontier_validators: newest
                 .next_block_validators
                 .iter()

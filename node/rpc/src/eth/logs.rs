@@ -63,6 +63,8 @@ pub(crate) fn answer(rpc: &RpcCall, query: &LogQuery) -> Answer {
         }
     };
 
+    rpc.check_branch(to)?;
+
     // Only a query without addresses and topics has a limited range: the index cannot narrow it.
     let max_blocks = rpc.limits().max_unfiltered_log_blocks;
     if to - from >= max_blocks && index_terms(query).is_empty() {

@@ -93,6 +93,7 @@ pub(crate) async fn accept_all(
     rpc: &RpcCall,
     raws: Vec<Bytes>,
 ) -> Result<Vec<Result<B256, RpcError>>, RpcError> {
+    rpc.check_not_abandoned()?;
     if let Some(forwarder) = &rpc.forwarder {
         return Box::pin(forwarder.send(rpc, raws)).await;
     }

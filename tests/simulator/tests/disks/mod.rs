@@ -134,3 +134,8 @@ fn a_validator_that_lags_signs_nothing_until_it_has_synced() {
 fn validators_rolled_back_by_one_block_do_not_sign_that_height_again() {
     reaches(10, histories::one_block_back, &[]);
 }
+
+#[test]
+fn a_proof_of_a_later_timeline_stops_every_receipt_and_a_report_interrupts_no_client() {
+    reaches(52, histories::continued_elsewhere, &["receipts stopped"]);
+}

@@ -40,6 +40,21 @@ pub(crate) enum HistoryStep {
     PowerOn(usize),
     /// A step of a restart of the chain.
     Restart(RestartStep),
+    /// The archiver reports a later timeline, while this site runs on.
+    ContinueElsewhere(BranchEvidence),
+    /// The operator gives that timeline up.
+    Disown,
+}
+
+/// What an archiver's report shows of a later timeline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BranchEvidence {
+    /// Only its number, as from an archiver with a limited token.
+    BareClaim,
+    /// Its record, but no block.
+    RecordOnly,
+    /// A block that its validators have decided.
+    CertifiedBlock,
 }
 
 /// What leads to a restart of the chain, and follows it.
@@ -338,5 +353,35 @@ pub(crate) fn one_block_back(seed: u64) -> Setup {
     setup.plan.transaction_every = SECOND;
     // Votes of the undecided height have no witness.
     setup.not_checked.push("double_sign");
+    setup
+}
+
+/// Returns a run in which the archive gets a later timeline, the registry restarts, and the operator disowns that timeline. Any
+/// four consecutive seeds have a proof, each kind of report, and a consortium.
+pub(crate) fn continued_elsewhere(seed: u64) -> Setup {
+    let (evidence, is_owned) = match seed % 4 {
+        0 => (BranchEvidence::CertifiedBlock, false),
+        1 => (BranchEvidence::RecordOnly, false),
+        2 => (BranchEvidence::BareClaim, false),
+        _ => (BranchEvidence::CertifiedBlock, true),
+    };
+    let mut rng = ChaCha8Rng::seed_from_u64(seed ^ 0xb2a9);
+    let n = if is_owned || rng.random() { 4 } else { 1 };
+
+    let continued_at = rng.random_range(4 * SECOND..8 * SECOND);
+    let restarted_at = continued_at + rng.random_range(4 * SECOND..8 * SECOND);
+    let disowned_at = restarted_at + 8 * SECOND;
+    let steps = [
+        (0, HistoryStep::Archive),
+        (continued_at, HistoryStep::ContinueElsewhere(evidence)),
+        (restarted_at, HistoryStep::RestartRegistry),
+        (disowned_at, HistoryStep::Disown),
+    ];
+    let events = steps.map(|(at, step)| (at, Fault::History(step))).to_vec();
+
+    let loss = plain(Vec::new(), Expect::Blocks);
+    let mut setup = losses::setup(seed, (n, n), disowned_at + 5 * SECOND, events, loss);
+    setup.plan.transaction_every = SECOND;
+    setup.charter = is_owned.then_some(FaultModel::Crash);
     setup
 }

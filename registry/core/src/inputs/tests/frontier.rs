@@ -146,6 +146,7 @@ fn archive_moves_on(site: &mut Site<'_>) {
         certificate_timeline_start_epoch: Epoch(0),
         certificate_nearest_registry_epoch: None,
         frontier: Some(Frontier::new(LATER, Height(9)).with_timeline(LATER)),
+        timelines: None,
         frontier_validators: Vec::new(),
         frontier_certificate: None,
         differs_from_nodes_at_height: None,

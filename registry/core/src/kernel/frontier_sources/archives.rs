@@ -7,8 +7,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use axolotl_common::{
-    CommitCertificate, Epoch, Frontier, FrontierGap, Hash, Height, PublicKey,
-    registry_api::BackupArchiveEnd,
+    CommitCertificate, Epoch, Frontier, FrontierGap, Hash, Height, PublicKey, TimelineAncestry,
+    abandonment::BranchPoint, registry_api::BackupArchiveEnd,
 };
 
 use crate::{Now, kernel::membership::chain::TrackedChain, mutant};
@@ -115,6 +115,17 @@ impl BackupArchiveReports {
         })
     }
 
+    /// Returns the lowest point at which an archive proves that the chain has left the branch of a
+    /// node in `epoch`.
+    pub(crate) fn branch_point(&self, chain: &TrackedChain, epoch: Epoch) -> Option<BranchPoint> {
+        // If only the store is behind, the node is on the later timeline already.
+        self.ends_by_location_hash
+            .values()
+            .filter_map(|end| proven_branch_point(end, chain))
+            .filter(|point| epoch < point.epoch && !mutant!(BranchPointWithheld))
+            .min_by_key(|point| point.base)
+    }
+
     /// Returns the height at which the nodes and an archive have different blocks.
     pub(crate) fn fork_height(&self) -> Option<Height> {
         self.ends_by_location_hash
@@ -183,4 +194,33 @@ pub(crate) fn has_passed(end: &BackupArchiveEnd, chain: &TrackedChain, epoch: Ep
     let is_own_change_under_way =
         end.frontier_certificate.is_none() && chain.epoch_records.contains_key(&archived.epoch);
     is_archive_ahead && !is_own_change_under_way
+}
+
+/// Returns where an archive's timeline has left this site's, if it is later and has a certified
+/// block. Without one, it is only a record that the authority has signed.
+fn proven_branch_point(end: &BackupArchiveEnd, chain: &TrackedChain) -> Option<BranchPoint> {
+    let archived_timelines = end.timelines.as_ref()?;
+    let timeline = archived_timelines.current();
+    if timeline.first_epoch <= chain.timeline() {
+        return None;
+    }
+
+    // An adopted block is final by the record, and not by votes.
+    let first_certified_height = if timeline.adopted_block_hash.is_some() {
+        timeline.first_height.next()
+    } else {
+        timeline.first_height
+    };
+    if end.frontier?.height < first_certified_height && !mutant!(UncertifiedTimelineProves) {
+        return None;
+    }
+
+    let mut own_timelines = TimelineAncestry::default();
+    for signed in chain.epoch_records.values() {
+        own_timelines.note_record(&chain.genesis_document.chain(), &signed.record);
+    }
+    Some(BranchPoint {
+        epoch: timeline.first_epoch,
+        base: own_timelines.last_shared_height(archived_timelines)?,
+    })
 }

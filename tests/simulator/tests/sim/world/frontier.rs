@@ -12,7 +12,7 @@ use axolotl_registry_core::{
     kernel::frontier::{must_hold_validator, proofs_for},
 };
 
-use super::World;
+use super::{World, branches::Branches};
 use crate::sim::{
     histories::WITNESS_DELAY,
     invariants::Violation,
@@ -33,6 +33,7 @@ pub(super) struct Witnessed {
     pub(super) settled_at: Micros,
     /// The nodes whose consensus logs prove each block.
     pub(super) deciders: BTreeMap<Hash, Vec<usize>>,
+    pub(super) branches: Branches,
 }
 
 impl World {
@@ -198,6 +199,7 @@ impl World {
                 .rfind(|one| one.epoch <= epoch)
                 .cloned(),
             frontier: Some(frontier),
+            timelines: None,
             frontier_validators: archive
                 .set
                 .members()
@@ -208,7 +210,7 @@ impl World {
             differs_from_nodes_at_height: None,
         };
         let progress = ArchiverReport {
-            archive_end: Some(end),
+            archive_end: Some(self.later_archive_end().unwrap_or(end)),
             ..ArchiverReport::default()
         };
         self.input(which, false, |core, at| {

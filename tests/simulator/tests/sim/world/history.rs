@@ -35,6 +35,8 @@ impl World {
             HistoryStep::Settle => {
                 (self.witnessed.settled, self.witnessed.settled_at) = (Some(newest), self.now);
             }
+            HistoryStep::ContinueElsewhere(evidence) => self.continue_elsewhere(evidence),
+            HistoryStep::Disown => self.disown_later_timeline()?,
             HistoryStep::Restart(step) => self.restart_step(step)?,
             HistoryStep::Bar(node) => self.bar(node)?,
             HistoryStep::LoseTail(node, most) => {

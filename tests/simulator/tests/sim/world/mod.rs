@@ -2,6 +2,7 @@
 
 mod agents;
 mod attendance;
+mod branches;
 pub(crate) mod budgets;
 mod callers;
 mod chaos;

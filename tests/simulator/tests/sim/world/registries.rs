@@ -278,6 +278,7 @@ impl World {
         self.after(LOOK, Event::Look(which));
         self.check_owners()?;
         self.run_archiver(which)?;
+        self.check_branches()?;
         if self.setup.fleet.is_none() {
             self.tell_machine(which)?;
         }

@@ -10,7 +10,7 @@ use anyhow::{Context, ensure};
 use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_common::registry_api::Notice;
 use axolotl_tests::{
-    checks,
+    Acknowledged, checks,
     cluster::{CALL, START},
     damage::files,
     load,
@@ -31,6 +31,8 @@ struct Sites {
     archive: PathBuf,
     /// Blocks from before the restore.
     history: OldHistory,
+    /// A transfer from before the restore.
+    kept: Acknowledged,
     /// That of the new site.
     timeline: u64,
 }
@@ -42,7 +44,8 @@ impl Sites {
         let url = archive.display();
         let gateway = old.up(&settings(&archive), "--nodes 1").await?;
         let history = OldHistory::write(&gateway, &SigningAccount::dev(3), 5).await?;
-        old.archived(history.last).await?;
+        let kept = load::transact(&gateway, 0, START).await?;
+        old.archived(kept.block_number).await?;
         old.run("down").await?;
 
         let new = Shell::new()?;
@@ -55,6 +58,7 @@ impl Sites {
             new,
             archive,
             history,
+            kept,
             timeline,
         })
     }
@@ -227,6 +231,54 @@ async fn old_backups_expire_after_an_archive_branch_is_disowned_and_that_branch_
     sites.history.check(&restored).await?;
     checks::all_present(&[restored], &[receipt]).await?;
     new.run("down").await?;
+    sites.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_running_site_refuses_clients_from_the_proof_of_a_later_timeline_until_it_is_disowned()
+-> anyhow::Result<()> {
+    let sites = Sites::new().await?;
+    let Sites {
+        old, new, archive, ..
+    } = &sites;
+    lose_site(new).await?;
+
+    // Hide the later timeline, so that the old validator votes like one that was only suspended.
+    let name = format!("{:08}-", sites.timeline);
+    let mut later_objects = files(archive)?;
+    later_objects.retain(|file| {
+        let object = file.strip_prefix(archive).unwrap_or(file);
+        object.to_string_lossy().contains(&name)
+    });
+    let hidden = |index: usize| old.path(&format!("hidden-{index}"));
+    for (index, object) in later_objects.iter().enumerate() {
+        fs::rename(object, hidden(index))?;
+    }
+    let gateway = old.up(&settings(archive), "").await?;
+    let lost = load::transact(&gateway, 0, START).await?;
+    for (index, object) in later_objects.iter().enumerate() {
+        fs::create_dir_all(object.parent().context("no directory")?)?;
+        fs::rename(hidden(index), object)?;
+    }
+
+    let http = axolotl_service::http_client::builder().no_proxy().build()?;
+    wait::until("the refusal", COMMAND, async || {
+        checks::refuses_abandoned(&gateway, sites.kept, lost).await?;
+        for probe in ["readyz", "currentz"] {
+            let url = format!("{}/{probe}", gateway.url().trim_end_matches('/'));
+            let status = http.get(url).send().await?.status();
+            ensure!(status.as_u16() == 503, "{probe} answers {status}");
+        }
+        Ok(())
+    })
+    .await?;
+    let payment = load::transact(&gateway, 0, START).await;
+    ensure!(payment.is_err(), "{payment:?}");
+
+    old.run(&sites.disown()).await?;
+    let next = wait::until("a receipt", START, || load::transact(&gateway, 0, START)).await?;
+    checks::all_present(&[gateway], &[sites.kept, lost, next]).await?;
+    old.run("down").await?;
     sites.finish().await
 }
 

@@ -3,9 +3,9 @@
 use std::fs;
 
 use anyhow::{Context, ensure};
-use axolotl_client::accounts::SigningAccount;
+use axolotl_client::{accounts::SigningAccount, json_rpc::JsonRpcClient};
 use axolotl_tests::{checks, cluster::START, followers::Follower, load};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{
     super::{
@@ -46,6 +46,12 @@ async fn restart(shell: &Shell, restore: &str) -> anyhow::Result<()> {
     shell.run(restore).await.map(drop)
 }
 
+/// Returns the height of a node's head, which `eth_blockNumber` refuses on an abandoned branch.
+async fn stored_height(node: &JsonRpcClient) -> anyhow::Result<u64> {
+    let status = node.call("axolotl_status", json!([])).await?;
+    status["height"].as_u64().context("no height")
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn restoring_a_chain_to_an_earlier_height_stops_two_chained_followers_and_keeps_their_data()
 -> anyhow::Result<()> {
@@ -74,16 +80,16 @@ async fn restoring_a_chain_to_an_earlier_height_stops_two_chained_followers_and_
         follower.wait_unready("abandoned_timeline").await?;
     }
     // The new timeline outgrows the old one, and still no follower takes a block of it.
-    let old_head = clients[0].latest_block().await?;
-    while gateway.block_number().await? <= old_head.number {
+    let old_head = stored_height(&clients[0]).await?;
+    while gateway.block_number().await? <= old_head {
         load::transact(&gateway, FUNDED, START).await?;
     }
     for follower in &followers {
         follower.wait_unready("abandoned_timeline").await?;
-        let head = follower.client().latest_block().await?;
-        ensure!(head.number <= old_head.number, "{head:?}");
+        let head = stored_height(follower.client()).await?;
+        ensure!((lost.block_number..=old_head).contains(&head), "{head}");
+        checks::refuses_abandoned(follower.client(), kept, lost).await?;
     }
-    checks::all_present(&clients, &[kept, lost]).await?;
 
     // An offline key stands behind the record, so each remembers it while its upstream is down.
     shell.run("down").await?;
@@ -93,8 +99,8 @@ async fn restoring_a_chain_to_an_earlier_height_stops_two_chained_followers_and_
     for follower in followers.iter_mut().rev() {
         follower.start(&mut shell.0)?;
         follower.wait_unready("abandoned_timeline").await?;
+        checks::refuses_abandoned(follower.client(), kept, lost).await?;
     }
-    checks::all_present(&clients, &[kept, lost]).await?;
 
     let gateway = shell.up(SERVING, "").await?;
     for follower in &mut followers {

@@ -55,17 +55,21 @@ pub(super) async fn disown(world: &mut World, dice: &mut Dice) -> anyhow::Result
     let old_timeline = world.site.line.current();
     restores::run_to_end(world, &Request::plain(Some(ARCHIVE.to_owned())), dice).await?;
     let is_restored = oracle::transfer(world, 3).await?;
-    storage::await_archive(world).await;
+    let is_archived = storage::await_archive(world).await;
     oracle::check(world).await?;
 
     let timeline = world.site.line.current();
+    let is_first_abandoned = is_restored && is_archived && timeline != old_timeline;
     let keeps_running = is_restored && timeline != old_timeline && !dice.one_in(3);
     if !keeps_running {
         world.site.host.cut_power().await?;
     }
 
     let mut second = world.switch_to(first);
-    boot_old_copy(world).await?;
+    let has_noticed = boot_old_copy(world).await?;
+    if is_first_abandoned && has_noticed {
+        check_refusal(world).await?;
+    }
     let line = format!(
         "backup disown --timeline {} --accept-data-loss",
         timeline.first_epoch
@@ -88,7 +92,8 @@ pub(super) async fn disown(world: &mut World, dice: &mut Dice) -> anyhow::Result
 }
 
 /// Starts a site whose chain was continued elsewhere, and waits until its registry says so.
-async fn boot_old_copy(world: &World) -> anyhow::Result<()> {
+/// Returns whether it does.
+async fn boot_old_copy(world: &World) -> anyhow::Result<bool> {
     let host = &world.site.host;
     let backup = world.deployment.backup_variables();
     host.attempt(&format!(
@@ -99,9 +104,23 @@ async fn boot_old_copy(world: &World) -> anyhow::Result<()> {
     let started = Instant::now();
     while started.elapsed() < OLD_COPY_TIMEOUT
         && let Ok(status) = host.shell.status().await
-        && status.warnings.iter().all(|one| one.code != "old_copy")
     {
+        if status.warnings.iter().any(|one| one.code == "old_copy") {
+            return Ok(true);
+        }
         wait::span(Duration::from_millis(500)).await;
     }
-    Ok(())
+    Ok(false)
+}
+
+/// Checks that a site which has found a later timeline soon stops calling its head final.
+async fn check_refusal(world: &World) -> anyhow::Result<()> {
+    let refusal = wait::until("a refusal", OLD_COPY_TIMEOUT, async || {
+        let head = world.site.host.gateway.block_number().await;
+        anyhow::ensure!(head.is_err(), "an abandoned site answers from {head:?}");
+        Ok(())
+    });
+    refusal
+        .await
+        .map_err(|error| Law::OneBranch.broken(&error.to_string()))
 }
