@@ -1,4 +1,7 @@
-use std::{assert_matches, fs};
+use std::{
+    assert_matches,
+    fs::{self, File},
+};
 
 use axolotl_common::{
     Member, NodeId, PublicKey, VolumeId,
