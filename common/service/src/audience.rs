@@ -4,7 +4,7 @@
 //! that is declared public, and in a launcher's private network, which only one machine can reach.
 //!
 //! A request that a reverse proxy passes on comes from the proxy's client, and so from elsewhere.
-//! Only its headers show that: a proxy that adds none cannot be told from a local program.
+//! Only its headers show that: a proxy that adds none looks like a local program.
 
 use std::{
     net::IpAddr,
