@@ -44,7 +44,7 @@ pub(super) async fn start_services(world: &mut World) -> anyhow::Result<()> {
     if !host.runs("registry") {
         let line = format!(
             "RUNTIME=none MIN_NODES=1 GENESIS_NODES={} GENESIS_TEMPLATE_FILE={} \
-             DATA_DIR=chain/registry PORT={} {} WITHOUT=backup,byzantine-model registry serve",
+             DATA_DIR=chain/registry PORT={} {} WITHOUT=backup,old-history,byzantine-model registry serve",
             deployment.validators,
             past::TEMPLATE,
             host.shell.0.ports().registry,
