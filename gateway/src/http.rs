@@ -90,8 +90,8 @@ pub(crate) fn routes(gateway: Gateway) -> Router {
 async fn ready(State(gateway): State<Gateway>) -> Response {
     let nodes = &gateway.relay.nodes;
     let why = match nodes.count() {
-        0 => "no node is available",
         _ if nodes.are_abandoned() => "the branch of the nodes was abandoned",
+        0 => "no node is available",
         _ if nodes.can_serve(Instant::now().into_std()) => return "ok".into_response(),
         _ => "no node has the newest blocks",
     };
@@ -118,8 +118,8 @@ async fn authorize_reader(
     request: Request,
     next: Next,
 ) -> Response {
-    if is_for_foreign_page(request.headers()) {
-        let text = "browsers must use an IP address or a local host name";
+    if is_for_foreign_page(request.headers()) && !is_for_allowed_page(&gateway, request.headers()) {
+        let text = "browsers must use an IP address or a local host name, unless RPC_CORS lists the page's origin";
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
     }
 
@@ -134,6 +134,20 @@ async fn authorize_reader(
     let refusals = &gateway.access.refusal_recorder;
     refusals.record("read_token", Requester::from_address(address));
     (status, [(header::WWW_AUTHENTICATE, "Bearer")], text).into_response()
+}
+
+/// Returns whether `RPC_CORS` allows the page that a browser sent a request for, such as a dashboard
+/// at a public name. A GET has no `Origin` if the page comes from the host that it calls.
+fn is_for_allowed_page(gateway: &Gateway, headers: &HeaderMap) -> bool {
+    let text = |name: HeaderName| headers.get(name)?.to_str().ok();
+    let origins = &gateway.cors_origins;
+
+    match text(header::ORIGIN) {
+        Some(origin) => origins.allow(origin),
+        None => text(header::HOST).is_some_and(|host| {
+            origins.allow(&format!("https://{host}")) || origins.allow(&format!("http://{host}"))
+        }),
+    }
 }
 
 fn check_reader(gateway: &Gateway, request: &Request) -> Result<(), (StatusCode, String)> {

@@ -66,6 +66,27 @@ async fn a_real_chains_registry_demands_its_own_read_token_from_other_machines()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_status_tells_the_dashboard_that_its_token_is_only_the_read_token() {
+    let dir = tempfile::tempdir().unwrap();
+    let registry = start_real_chain(dir.path(), &[]).await;
+    let api = registry.api();
+    let secret = |name: &str| fs::read_to_string(dir.path().join("data").join(name)).unwrap();
+
+    for (path, token, is_confirmed) in [
+        ("/status", secret("read_token"), true),
+        ("/status", secret("admin_token"), false),
+        ("/status", "a-guess".to_owned(), false),
+        ("/livez", secret("read_token"), false),
+    ] {
+        let request = get(&api, path).bearer_auth(token.trim());
+        let response = request.send().await.unwrap();
+        let has_kind = response.headers().contains_key("x-axolotl-token-kind");
+        assert_eq!(has_kind, is_confirmed, "{path} {token}");
+    }
+    registry.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_public_chain_and_a_development_chain_answer_everybody() {
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let public = start_real_chain(dirs[0].path(), &["--without", "tokens"]).await;

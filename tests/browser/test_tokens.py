@@ -129,7 +129,10 @@ def test_each_token_goes_only_to_its_own_server(page):
     page.locator("[data-view=overview]").click()
     expect(page.locator("#gateway .badge")).to_have_text("ready")
     expect(page.locator("[data-figure=blocks_rate] dd")).not_to_have_text("–")
-    expected = {(urlsplit(url).port, f"Bearer {token}") for url, token in [(REGISTRY, read_token), (URLS[0], SECRET)]}
+    expect(page.locator("[data-figure=gateway_nodes] dd")).not_to_have_text("–")
+    expect(page.locator("[data-figure=gateway_requests] dd")).not_to_have_text("–")
+    recipients = [(REGISTRY, read_token), (URLS[0], read_token), (URLS[0], SECRET)]
+    expected = {(urlsplit(url).port, f"Bearer {token}") for url, token in recipients}
     assert {(port, header) for port, header in sent if header} == expected
 
 

@@ -84,6 +84,7 @@ struct AudienceFacts {
     is_in_private_network: bool,
     is_development: OnceLock<bool>,
     is_opened_by_registry: AtomicBool,
+    has_owners: AtomicBool,
 }
 
 /// The callers that need no credential while the service has none. Clones share what they learn.
@@ -105,6 +106,7 @@ impl Audience {
             is_in_private_network,
             is_development: OnceLock::new(),
             is_opened_by_registry: AtomicBool::new(false),
+            has_owners: AtomicBool::new(false),
         }))
     }
 
@@ -120,10 +122,16 @@ impl Audience {
         is_opened.store(!is_private, Ordering::Relaxed);
     }
 
+    /// Records whether a node's own blocks show owners. The registry may then be another member's,
+    /// and cannot open the node. A chain never loses its owners.
+    pub fn learn_owners(&self, has_owners: bool) {
+        self.0.has_owners.fetch_or(has_owners, Ordering::Relaxed);
+    }
+
     fn is_everybody(&self) -> bool {
-        self.0.is_declared_public
-            || self.0.is_development.get() == Some(&true)
-            || self.0.is_opened_by_registry.load(Ordering::Relaxed)
+        let is_opened = self.0.is_opened_by_registry.load(Ordering::Relaxed)
+            && !self.0.has_owners.load(Ordering::Relaxed);
+        self.0.is_declared_public || self.0.is_development.get() == Some(&true) || is_opened
     }
 
     /// Returns whether callers that can reach `listen_address` are refused, or will be unless the

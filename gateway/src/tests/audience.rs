@@ -35,6 +35,26 @@ async fn status_and_metrics_need_the_read_token_and_a_local_host_name() {
 }
 
 #[tokio::test]
+async fn a_dashboard_that_rpc_cors_lists_reads_the_status_at_a_public_name() {
+    let node = Node::start(1);
+    let client = Client::with(&[&node], |config| {
+        config.rpc_cors = "https://chain.example".parse().unwrap();
+    })
+    .await;
+
+    let browser = ("accept-language", "vi");
+    for (host, other, expected) in [
+        ("rpc.example", ("origin", "https://chain.example"), 200),
+        ("rpc.example", ("origin", "https://evil.example"), 421),
+        ("chain.example", browser, 200),
+        ("evil.example", browser, 421),
+    ] {
+        let status = status_of(&client, "/status", &[("host", host), other]).await;
+        assert_eq!(status, expected, "{host} {other:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_gateway_that_has_not_reached_its_chain_tells_other_machines_to_wait() {
     let client = Client::of(&GatewayArgs::from_flags(&["--nodes", "http://127.0.0.1:1"]).unwrap());
     let proxied = [("x-forwarded-for", "10.0.0.2")];

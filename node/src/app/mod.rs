@@ -94,7 +94,14 @@ async fn run_until_stopped(config: &Config, shutdown: CancellationToken) -> anyh
     };
 
     let is_development = storage.chain.spec().genesis.is_development();
+    let has_owners = storage
+        .chain
+        .head()
+        .next_block_validators
+        .ownership()
+        .is_some();
     config.rpc_access.audience.learn_chain(is_development);
+    config.rpc_access.audience.learn_owners(has_owners);
 
     // Do not start consensus while another process runs with this node's key.
     if let Some(registry) = registry {

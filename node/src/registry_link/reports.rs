@@ -417,6 +417,15 @@ async fn apply_updates(
                 }
             }
             PresenceUpdate::Answered(health) => {
+                // A running chain can get owners.
+                let has_owners = node
+                    .chain
+                    .head()
+                    .next_block_validators
+                    .ownership()
+                    .is_some();
+                node.rpc_access.audience.learn_owners(has_owners);
+
                 node.branch_evidence.note_answer(&node.data_dir, &health);
                 node.engine.deliver_frontier_proofs(
                     health

@@ -10,7 +10,7 @@ use axolotl_service::{
 use axum::{
     body::{Body, HttpBody},
     extract::{Request, State},
-    http::StatusCode,
+    http::{HeaderValue, StatusCode},
     middleware::Next,
     response::{IntoResponse, Response},
 };
@@ -28,6 +28,10 @@ use super::{
     reader::ReaderKeySlot,
     standby::{ON_SOCKET, SOCKET_UID},
 };
+
+/// Tells the dashboard that its token is the read token, which it may show to the gateway too. It
+/// cannot tell that token from an admin token itself.
+const TOKEN_KIND: &str = "x-axolotl-token-kind";
 
 pub(super) async fn around(
     State(api): State<ApiState>,
@@ -87,6 +91,10 @@ async fn handle_request(
         None => read_token_grant(&request, &api),
     };
 
+    // Only routes that refuse a wrong token confirm a right one, so that guesses are recorded.
+    let confirms_read_token =
+        admin.is_none() && grant.is_some() && matches!(request.uri().path(), "/live" | "/status");
+
     // Extractors fill these slots while the request is handled, and this layer reads them
     // afterwards.
     let signer = RequestSignerSlot::default();
@@ -102,7 +110,11 @@ async fn handle_request(
             .map_err(|_| RequestFault::TooSlow),
         Err(fault) => Err(fault),
     };
-    let response = handled.unwrap_or_else(|fault| ApiError::from(fault).into_response());
+    let mut response = handled.unwrap_or_else(|fault| ApiError::from(fault).into_response());
+    if confirms_read_token {
+        let kind = HeaderValue::from_static("read");
+        response.headers_mut().insert(TOKEN_KIND, kind);
+    }
 
     let outcome = outcome_of(&response);
     let requester = Requester {

@@ -6,7 +6,7 @@ use std::{path::PathBuf, time::Duration};
 
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{ChainHalt, NodeSelfStatus, Notice, Role, StatusResponse},
+    registry_api::{ChainHalt, NodeSelfStatus, NodeStatus, Notice, Role, StatusResponse},
 };
 use axolotl_registry_core::types::remedy::HaltRemedy;
 use axolotl_service::{
@@ -44,15 +44,28 @@ struct KnownNode {
     url: String,
     zone: Option<Zone>,
     is_validator: bool,
+    #[serde(default)]
+    may_get_token_remotely: bool,
+}
+
+/// Returns whether the read token may be sent to a node on another machine, although nodes serve
+/// their status without TLS.
+///
+/// A node that the registry started has the token from it. One with plain JSON-RPC already gets its
+/// other token unencrypted. With owners, any node may be another member's.
+fn may_get_token_remotely(node: &NodeStatus, has_owners: bool) -> bool {
+    !has_owners && (node.runtime.is_some() || node.rpc_url.starts_with("http://"))
 }
 
 impl KnownNodes {
     fn of(status: StatusResponse) -> Self {
+        let has_owners = !status.owners.is_empty();
         let trusted_nodes = status
             .nodes
             .into_values()
             .filter(|node| node.is_approved_for_seat || node.role == Role::Validator);
         let nodes = trusted_nodes.map(|node| KnownNode {
+            may_get_token_remotely: may_get_token_remotely(&node, has_owners),
             label: node.id,
             peer_id: node.peer_id,
             url: node.http_url,
@@ -197,9 +210,9 @@ impl HaltLookout {
     async fn ask_node(&self, node: &KnownNode) -> Option<NodeSelfStatus> {
         let url = Url::parse(&node.url).ok()?;
 
-        // Nodes serve their status without TLS, so send the token only to nodes on this machine.
         let is_local = url.host() == self.own_url.host() || is_loopback(&node.url);
-        let status: NodeSelfStatus = self.fetch_status(&url, is_local).await?;
+        let with_token = is_local || node.may_get_token_remotely;
+        let status: NodeSelfStatus = self.fetch_status(&url, with_token).await?;
         (status.peer_id == node.peer_id).then_some(status)
     }
 
@@ -223,3 +236,6 @@ impl HaltLookout {
         serde_json::from_slice(&body?).ok()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -40,7 +40,7 @@ export class Gateway {
     }
   }
 
-  /** The JSON-RPC token, which lasts as long as the tab. The registry's tokens are never sent to the gateway. */
+  /** The JSON-RPC token, which lasts as long as the tab. */
   get token() {
     return this.#token;
   }
@@ -71,10 +71,11 @@ export class Gateway {
     return response;
   }
 
-  /** Reads a route without a token, such as "readyz". */
-  async get(path) {
-    const response = await this.#fetch(`${this.url.replace(/\/$/, "")}/${path}`, { cache: "no-store" });
-    if (!response.ok) throw new Unreachable(`HTTP ${response.status}`);
+  /** Reads a route such as "status", with the read token if one is given. The cause of a refusal is its HTTP status. */
+  async get(path, readToken = "") {
+    const headers = readToken ? { authorization: `Bearer ${readToken}` } : {};
+    const response = await this.#fetch(`${this.url.replace(/\/$/, "")}/${path}`, { cache: "no-store", headers });
+    if (!response.ok) throw new Unreachable(`HTTP ${response.status}`, { cause: response.status });
     return response.text();
   }
 

@@ -30,6 +30,8 @@ export const codes = {
   check_network: "đủ validator đang chạy, nhưng chúng bị chia cắt hoặc quá tải; hãy chạy `axolotl doctor` trên từng máy",
   full_zone: "{validators} trên {n} validator nằm trong vùng {zone}, mà cần {quorum} để quyết định một khối: nếu vùng này hỏng, chuỗi đứng yên",
   alerts_undelivered: "webhook không nhận cảnh báo: {cause}; hãy kiểm tra bằng axolotl registry alerts test",
+  no_credential: "{nodes} từ chối các máy khác vì chưa có token; hãy đặt RPC_TOKEN_FILE ở đó và ở các gateway, hoặc công khai chuỗi bằng WITHOUT=tokens",
+  protection_lost: "lần khởi động trước có {settings}, còn lần này thì không; hãy đặt lại, hoặc thêm tên đó vào WITHOUT, rồi khởi động lại registry",
   no_backup: "chuỗi chưa có bản sao lưu; hãy đặt BACKUP_URL hoặc chạy axolotl backup, hoặc thêm backup vào WITHOUT",
   backup_overdue: "không có bản sao lưu nào đủ mới; hãy chạy axolotl backup và kiểm tra lịch sao lưu", backup_failed: "lần sao lưu gần nhất thất bại: {cause}",
   backup_lagging: "sao lưu liên tục chưa theo kịp chuỗi hoặc đang gặp lỗi (trễ {lag_seconds} giây); hãy chạy axolotl status để xem nguyên nhân",

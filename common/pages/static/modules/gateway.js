@@ -18,17 +18,23 @@ function counter(metrics, name) {
   return value ? number(value) : "–";
 }
 
-/** @param {Gateway} gateway @returns {Promise<Status>} */
-async function readStatus(gateway) {
-  const { nodes, warnings } = JSON.parse(await gateway.get("status"));
+/** @param {unknown} error @param {number} status */
+const hasStatus = (error, status) => error instanceof Error && error.cause === status;
+
+/** @param {Gateway} gateway @param {string} token @returns {Promise<Status>} */
+async function readStatus(gateway, token) {
+  const { nodes, warnings } = JSON.parse(await gateway.get("status", token));
   // Throws if another server answered.
   return { nodes, warnings: [...warnings] };
 }
 
 /** Asks the probe of a gateway whose status needs its read token. @param {Gateway} gateway @returns {Promise<Status | null>} */
 async function readProbe(gateway) {
-  const answer = await gateway.get("readyz").catch(() => "");
-  return answer === "ok" ? { nodes: null, warnings: [] } : null;
+  try {
+    return (await gateway.get("readyz")) === "ok" ? { nodes: null, warnings: [] } : null;
+  } catch (error) {
+    return hasStatus(error, 503) ? { nodes: 0, warnings: [] } : null;
+  }
 }
 
 export class GatewayCard {
@@ -37,9 +43,13 @@ export class GatewayCard {
   /** @type {{status: Status | null, metrics: string} | null} */
   #reading = null;
   #isReading = false;
+  #readToken;
+  /** Not sent again, because the gateway counts and logs each refusal. @type {string | null} */
+  #refusedToken = null;
 
-  /** @param {HTMLElement} root @param {Gateway} gateway */
-  constructor(root, gateway) {
+  /** @param {HTMLElement} root @param {Gateway} gateway @param {() => string} readToken */
+  constructor(root, gateway, readToken) {
+    this.#readToken = readToken;
     this.#root = root;
     this.#gateway = gateway;
     setInterval(() => this.refresh(), REFRESH_MS);
@@ -52,11 +62,25 @@ export class GatewayCard {
     this.#show();
     if (this.#isReading) return;
     this.#isReading = true;
-    // A proxy may withhold the metrics alone.
-    const [status, metrics] = await Promise.all([readStatus(this.#gateway).catch(() => readProbe(this.#gateway)), this.#gateway.get("metrics").catch(() => "")]);
+    this.#reading = await this.#read();
     this.#isReading = false;
-    this.#reading = { status, metrics };
     this.#show();
+  }
+
+  /** @returns {Promise<{status: Status | null, metrics: string}>} */
+  async #read() {
+    const token = this.#readToken();
+    if (token !== this.#refusedToken) {
+      try {
+        const status = await readStatus(this.#gateway, token);
+        // A proxy may withhold the metrics alone.
+        return { status, metrics: await this.#gateway.get("metrics", token).catch(() => "") };
+      } catch (error) {
+        if (!hasStatus(error, 401)) return { status: null, metrics: "" };
+        this.#refusedToken = token;
+      }
+    }
+    return { status: await readProbe(this.#gateway), metrics: "" };
   }
 
   #show() {

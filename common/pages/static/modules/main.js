@@ -1,6 +1,6 @@
 // Puts the parts of the page together: what comes in, the view that is open, and the language.
 
-import { read } from "./access.js";
+import { read, readToken } from "./access.js";
 import { Blocks, Gateway } from "./chain.js";
 import { byId, say } from "./dom.js";
 import { Explorer, ROUTES } from "./explorer/explorer.js";
@@ -26,7 +26,8 @@ choose(preferred());
 
 const settings = await read("dashboard/settings.json").catch((error) => ({ failure: error.message }));
 const gateway = new Gateway(settings.gateway_url ?? `${location.protocol}//${location.hostname}:8545`);
-const gatewayCard = new GatewayCard(byId("gateway"), gateway);
+// A guessed address may be another program's, and gets no token.
+const gatewayCard = new GatewayCard(byId("gateway"), gateway, settings.gateway_url ? readToken : () => "");
 const history = new History(byId("incidents"), byId("plots"), byId("resources"));
 const network = new Network(byId("network"));
 const nodes = new Nodes(byId("nodes"));

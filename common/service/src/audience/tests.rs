@@ -68,6 +68,18 @@ fn a_node_is_open_only_while_its_registry_is() {
 }
 
 #[test]
+fn no_registry_opens_a_members_node() {
+    let audience = of_real_chain(false, false);
+    audience.learn_from_registry(false);
+    audience.learn_owners(false);
+    assert_eq!(check(&audience, NEIGHBOUR), Ok(()));
+
+    audience.learn_owners(true);
+    audience.learn_from_registry(false);
+    assert_eq!(check(&audience, NEIGHBOUR), Err(Excluded::OtherMachine));
+}
+
+#[test]
 fn a_local_proxy_does_not_publish_the_chain() {
     let local = connection_from("127.0.0.1");
 

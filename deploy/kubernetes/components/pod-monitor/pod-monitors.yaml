@@ -1,4 +1,5 @@
 # Ports by number: they need not be declared by the pods.
+# On a real chain, give each endpoint the read token. The chart's is: authorization: {credentials: {name: settings, key: read_token}}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
