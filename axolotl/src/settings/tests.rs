@@ -198,12 +198,13 @@ fn an_empty_variable_counts_as_unset_but_is_refused_if_the_setting_has_a_default
 
 #[test]
 fn a_security_setting_is_protective_unless_its_absence_only_closes_something() {
-    const ONLY_CLOSES: [&str; 10] = [
+    const ONLY_CLOSES: [&str; 11] = [
         "APPROVED_KEYS",
         "AUTHORITY_COMMAND",
         "AUTHORITY_KEY_FILE",
         "AUTHORITY_PUBLIC_KEY",
         "BACKUP_CREDENTIALS_FILE",
+        "BACKUP_PASSWORD_FILE",
         "FOLLOW_CA_FILE",
         "FOLLOW_TOKEN_FILE",
         "REGISTRATION",

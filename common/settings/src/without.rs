@@ -13,10 +13,9 @@ pub const PROTECTION_FILE: &str = "config.protection";
 
 /// The settings that a chain must not lose unnoticed, each with the wider entry that covers it.
 /// A setting whose absence only closes something, such as `TLS_PORT`, is not among them.
-const PROTECTIVE_SETTINGS: [(&str, Option<Waiver>); 25] = [
+const PROTECTIVE_SETTINGS: [(&str, Option<Waiver>); 24] = [
     ("ADMIN_TOKEN_FILE", None),
     ("ALERT_WEBHOOK_SECRET_FILE", None),
-    ("BACKUP_PASSWORD_FILE", Some(Waiver::Backup)),
     ("BACKUP_URL", Some(Waiver::Backup)),
     ("CA_FILE", None),
     ("DEV_ACCOUNTS", None),

@@ -25,3 +25,10 @@ fn a_protective_setting_is_lost_unless_it_is_given_or_waived() {
         assert_eq!(found, lost, "{without} {current:?}");
     }
 }
+
+/// `restore --password-file` leaves this name in the record, also in release 0.7.
+#[test]
+fn the_start_after_a_restore_does_not_need_the_backups_password() {
+    let lost = Without::default().lost(["BACKUP_PASSWORD_FILE"], &BTreeSet::new());
+    assert_eq!(lost, Vec::<&str>::new());
+}
