@@ -11,6 +11,9 @@ use crate::catalogue::Role;
 
 /// The maximum size of a settings file: a hundred times what all settings take.
 const MAX_BYTES: u64 = 1 << 20;
+/// Starts a line of TOML that is read like any other, but is a comment to release 0.7. That release
+/// refuses a file with an unknown key, which would prevent a rollback.
+pub const SINCE_0_8: &str = "#since-0.8 ";
 
 /// A settings file that cannot be read or parsed.
 #[derive(Debug, thiserror::Error)]
@@ -151,6 +154,12 @@ fn entries_of_either_form(text: &str) -> Result<Vec<SettingsFileEntry>, Settings
 }
 
 fn toml_entries(text: &str) -> Result<Vec<SettingsFileEntry>, SettingsFileFault> {
+    let uncommented: String = text
+        .split_inclusive('\n')
+        .map(|line| line.strip_prefix(SINCE_0_8).unwrap_or(line))
+        .collect();
+    let text = uncommented.as_str();
+
     let line_ends: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
     let line_of = |offset: usize| line_ends.partition_point(|end| *end < offset) + 1;
     let fault = |offset: usize, detail: &str| SettingsFileFault::Toml {

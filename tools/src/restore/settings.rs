@@ -17,8 +17,11 @@ use anyhow::{Context, ensure};
 use axolotl_client::output::{self, UsageError};
 use axolotl_files::{create_private_dir, write_atomic};
 use axolotl_settings::{
-    Role, SettingSource, SettingSources, SettingValue, SettingsFile, node_env, plan,
+    Role, SettingSource, SettingSources, SettingValue, SettingsFile,
+    file::SINCE_0_8,
+    node_env, plan,
     saved::{SavedSetting, SavedSettings, is_lasting_file},
+    without::WITHOUT,
 };
 use zeroize::Zeroizing;
 
@@ -441,6 +444,11 @@ impl SettingsDraft {
             {
                 text.push_str(&format!("\n[{role}]\n"));
                 current_table = *table;
+            }
+
+            if name == WITHOUT {
+                text.push_str("# The next line is in force. Only release 0.7 skips it.\n");
+                text.push_str(SINCE_0_8);
             }
 
             // A JSON string is a valid TOML string, except that TOML requires DEL to be escaped.

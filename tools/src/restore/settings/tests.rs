@@ -145,6 +145,21 @@ fn saved_settings_are_restored_for_processes_and_docker_and_used_by_later_starts
 }
 
 #[test]
+fn waivers_are_restored_in_lines_that_release_0_7_takes_for_comments() {
+    let machine = Machine::new(false);
+    let saved = save(&[(WITHOUT, "tokens,backup")]);
+
+    for plan in machine.restore(&saved, None, sources(&[])) {
+        assert_eq!(plan.text(Role::Registry, WITHOUT), Some("tokens,backup"));
+    }
+
+    let file = machine.site.directory().unwrap().join(RESTORED).join(FILE);
+    let text = fs::read_to_string(file).unwrap();
+    let mut waivers = text.lines().filter(|line| line.contains("without"));
+    assert!(waivers.all(|line| line.starts_with('#')), "{text}");
+}
+
+#[test]
 fn a_user_value_overrides_only_the_saved_value_of_the_same_setting() {
     let machine = Machine::new(false);
     let [old, own, _] = ["old", "own", "new"].map(|name| machine.file(name, name));
