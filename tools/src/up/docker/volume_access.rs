@@ -25,6 +25,7 @@ const AS_ROOT: [&str; 3] = ["--user=0:0", "--cap-add=CHOWN", "--cap-add=DAC_OVER
 pub(super) struct VolumeAccess {
     helper_container_name: String,
     network_name: String,
+    image: String,
 }
 
 /// The name of a container that is removed on drop.
@@ -41,13 +42,36 @@ impl VolumeAccess {
     /// Builds the image, and removes the container that a killed restore may have left.
     pub(super) fn new(project: &LockedComposeProject) -> anyhow::Result<Self> {
         images::build_targets(IMAGE_TAG, &["node"])?;
+        Ok(Self::with_image(
+            project,
+            format!("axolotl-node:{IMAGE_TAG}"),
+        ))
+    }
+
+    /// Returns an access that can only copy out. That starts no container, so the node's image of
+    /// any release serves, and none has to be built.
+    pub(super) fn for_copying_out(project: &LockedComposeProject) -> anyhow::Result<Self> {
+        let images = client::list(&["images", "--format", "{{.ID}} {{.Repository}}"])?;
+        let present = images
+            .iter()
+            .filter_map(|line| line.split_once(' '))
+            .find(|(_, repository)| repository.ends_with("axolotl-node"));
+
+        match present {
+            Some((id, _)) => Ok(Self::with_image(project, id.to_owned())),
+            None => Self::new(project),
+        }
+    }
+
+    fn with_image(project: &LockedComposeProject, image: String) -> Self {
         let network = project.network_name.clone();
         let container = format!("axolotl-{network}-restore");
         drop(TemporaryContainer(&container));
-        Ok(Self {
+        Self {
             helper_container_name: container,
             network_name: network,
-        })
+            image,
+        }
     }
 
     /// Creates the container, and the volume if it is missing. The container has no node label, so
@@ -71,7 +95,7 @@ impl VolumeAccess {
                 .arg(format!("--label={NETWORK}={}", self.network_name))
                 .arg(format!("--volume={volume}:/data"))
                 .args(docker_options)
-                .arg(format!("axolotl-node:{IMAGE_TAG}"))
+                .arg(&self.image)
                 .args(["snapshot", "volume", "/data"])
                 .args(program_flags),
         )?;
@@ -87,10 +111,20 @@ impl VolumeAccess {
 
     /// Adds a volume's files to a directory. The copies belong to the caller.
     pub(super) fn copy_out(&self, volume: &str, directory: &Path) -> anyhow::Result<()> {
+        self.copy_path_out(volume, ".", directory)
+    }
+
+    /// Adds one path of a volume to a directory. Fails if the volume lacks the path.
+    pub(super) fn copy_path_out(
+        &self,
+        volume: &str,
+        path: &str,
+        directory: &Path,
+    ) -> anyhow::Result<()> {
         create_private_dir(directory)?;
         let container = self.create(volume, &[], &[])?;
 
-        let from = format!("{}:/data/.", container.0);
+        let from = format!("{}:/data/{path}", container.0);
         // Docker would read a relative path with a colon as `CONTAINER:PATH`.
         let to = std::path::absolute(directory)?;
         client::output(Command::new("docker").arg("cp").arg(from).arg(to))
