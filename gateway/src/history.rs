@@ -28,13 +28,22 @@ mod old_node;
 pub(crate) mod plan;
 mod ranges;
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use alloy_primitives::U64;
 use axolotl_common::{Height, Origin, head_mark::HeadMark};
 use axolotl_jsonrpc::{
     error::{ErrorKind, RpcError},
-    reasons::{BLOCK_NOT_HELD, HISTORY_UNAVAILABLE, NO_UPSTREAM, STATE_NOT_HELD},
+    reasons::{
+        ABANDONED_TIMELINE, BLOCK_NOT_HELD, HISTORY_UNAVAILABLE, NO_UPSTREAM, STATE_NOT_HELD,
+    },
 };
 use axolotl_service::{http_client::TlsTrust, http_server::ConnectionTable};
 use futures::future::{BoxFuture, Either, select};
@@ -67,6 +76,8 @@ pub(crate) struct OldChainHistory {
     limits: HistoryAnswerLimits,
     /// Wakes the monitor when the old node has failed a client's call.
     call_failure_signal: Notify,
+    /// Whether the monitor has found that the old node lacks transactions in its index.
+    is_index_incomplete: AtomicBool,
     /// Whether the old node is a follower's upstream, which need not have any old block.
     is_served_by_upstreams: bool,
     /// Whether the blocks before the first one of a copy are given up.
@@ -103,6 +114,7 @@ impl OldChainHistory {
             old_node: OldNode::new(sources, limits.clone(), Duration::ZERO),
             limits,
             call_failure_signal: Notify::new(),
+            is_index_incomplete: AtomicBool::new(false),
             is_served_by_upstreams: false,
             is_earlier_history_waived,
         })
@@ -124,6 +136,7 @@ impl OldChainHistory {
             ),
             limits,
             call_failure_signal: Notify::new(),
+            is_index_incomplete: AtomicBool::new(false),
             is_served_by_upstreams: true,
             is_earlier_history_waived: false,
         }
@@ -177,7 +190,7 @@ impl OldChainHistory {
             relay.nodes.wait_for_one(NODE_WAIT).await;
         }
         let Some(origin) = relay.client.origin() else {
-            return Ok(Reply::no_node());
+            return Ok(relay.reply_without_node());
         };
         let Some(plan) = HistoryPlan::of(call, origin) else {
             return from_this_chain.await;
@@ -194,8 +207,10 @@ impl OldChainHistory {
         };
         let reply = reply.prefetch().await;
 
-        // A follower that reaches no upstream says so, and cannot ask one for old blocks either.
-        let is_cut_off = |refusal: Refused| refusal.reason() == NO_UPSTREAM;
+        // A node that has lost its chain says so, and no upstream can supply old blocks then. The
+        // error for missing history would hide that cause, and keep a wallet polling.
+        let is_cut_off =
+            |refusal: Refused| [NO_UPSTREAM, ABANDONED_TIMELINE].contains(&refusal.reason());
         let has_no_source = self.is_served_by_upstreams && reply.refusal().is_some_and(is_cut_off);
         if has_no_source || is_conclusive(&reply, plan) {
             return Ok(reply);
@@ -289,8 +304,8 @@ impl OldChainHistory {
         }
     }
 
-    /// Refuses a hash that a copy does not know, if the old chain itself continued one that the copy
-    /// lacks.
+    /// Refuses a hash that the source does not know, if that proves nothing: the old node's index is
+    /// incomplete, or the old chain itself continued one that the copy lacks.
     async fn check_is_complete(
         &self,
         old: &OldNodeSession<'_>,
@@ -299,6 +314,13 @@ impl OldChainHistory {
         if self.is_earlier_history_waived {
             return Ok(());
         }
+
+        let may_be_unindexed = matches!(key, LookupHash::Transaction(_))
+            && self.is_index_incomplete.load(Ordering::Relaxed);
+        if may_be_unindexed {
+            return Err(before_history(key, old.old_chain_last_height + 1));
+        }
+
         match old.first_copied_height().await? {
             None | Some(0) => Ok(()),
             Some(first_height) => Err(before_history(key, first_height)),

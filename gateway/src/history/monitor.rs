@@ -110,6 +110,10 @@ impl OldChainMonitor {
                     );
                 }
                 self.index_check.advance(&old).await;
+                self.history.is_index_incomplete.store(
+                    self.index_check.unindexed_transaction_height.is_some(),
+                    std::sync::atomic::Ordering::Relaxed,
+                );
                 self.post_import_scan
                     .advance(&old, self.relay.client.chain_id())
                     .await

@@ -81,6 +81,22 @@ async fn without_history_url_only_a_pooled_hash_gets_null_until_the_history_is_g
 }
 
 #[tokio::test]
+async fn a_missing_old_history_does_not_hide_that_the_branch_was_abandoned() {
+    let new = Server::start(NEW);
+    let error =
+        json!({ "code": -32000, "message": "no", "data": { "reason": "abandoned_timeline" } });
+    let answer = json!({ "jsonrpc": "2.0", "id": 7, "error": error });
+    new.ledger().scripted = Some((RECEIPT, answer.to_string()));
+    let client = Client::before(&[&new.node]).await;
+
+    let unknown = json!([B256::repeat_byte(9)]);
+    assert_eq!(
+        outcome(&client, RECEIPT, unknown).await,
+        "abandoned_timeline"
+    );
+}
+
+#[tokio::test]
 async fn each_block_comes_from_its_own_chain() {
     let (client, _old, _new) = moved(&[]).await;
     assert!(client.gateway.relay.nodes.all()[0].holds_all());
@@ -475,6 +491,11 @@ async fn a_pruned_transaction_index_is_found_with_few_calls() {
             assert!(warning.to_string().contains(flag), "{warning}");
         }
         assert!(old.ledger().requests.len() < 250);
+
+        // The old node's `null` may now be about a final payment.
+        let unknown = json!([B256::repeat_byte(9)]);
+        assert_eq!(outcome(&client, RECEIPT, unknown).await, "block_not_held");
+
         old.ledger().is_unindexed = false;
         until("the warning ends", || warnings.borrow().is_empty()).await;
     }
