@@ -24,3 +24,19 @@ fn a_file_named_without_a_directory_is_removed() {
     assert!(remove_if_exists(bare_name).unwrap());
     assert!(!bare_name.exists());
 }
+
+#[test]
+fn new_files_and_directories_are_closed_to_other_users() {
+    let dir = tempfile::tempdir().unwrap();
+    let [created, replaced, parent] =
+        ["created", "replaced", "parent"].map(|name| dir.path().join(name));
+    let child = parent.join("child");
+
+    create_private_file(&created).unwrap();
+    write_atomic(&replaced, b"new").unwrap();
+    create_private_dir(&child).unwrap();
+
+    let modes =
+        [created, replaced, parent, child].map(|path| fs::metadata(path).unwrap().mode() & 0o777);
+    assert_eq!(modes, [0o600, 0o600, 0o700, 0o700]);
+}

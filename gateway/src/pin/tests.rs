@@ -1,3 +1,5 @@
+use std::os::unix::fs::MetadataExt;
+
 use super::*;
 
 const FIRST_FORMAT: &str = include_str!("gateway.json");
@@ -19,4 +21,14 @@ fn a_saved_gateway_file_in_the_first_format_loads_and_a_truncated_file_is_refuse
         fs::write(&file, &FIRST_FORMAT[..length]).unwrap();
         assert_eq!(Pin::load(home.path()).unwrap_err().path, file);
     }
+}
+
+#[test]
+fn a_saved_pin_is_closed_to_other_users() {
+    let home = tempfile::tempdir().unwrap();
+    let pin: Pin = serde_json::from_str(FIRST_FORMAT).unwrap();
+
+    pin.save(home.path()).unwrap();
+    let mode = fs::metadata(home.path().join(FILE_NAME)).unwrap().mode();
+    assert_eq!(mode & 0o777, 0o600);
 }

@@ -120,6 +120,8 @@ pub fn known_peers(path: &Path) -> BTreeMap<PublicKey, Vec<String>> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::MetadataExt;
+
     use axolotl_common::KeyPair;
 
     use super::*;
@@ -130,6 +132,15 @@ mod tests {
             addresses: vec![format!("/ip4/127.0.0.1/tcp/{seed}")],
             last_connected_unix_s: last_connected_s,
         }
+    }
+
+    #[test]
+    fn the_peer_address_book_is_closed_to_other_users() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("peers.json");
+
+        Book::new(vec![peer(1, 5)]).write(&path).unwrap();
+        assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o600);
     }
 
     #[test]

@@ -310,3 +310,15 @@ fn a_store_opens_right_after_it_was_closed() {
         store.write(&StoreWrite::HighestNumber(number + 1)).unwrap();
     }
 }
+
+#[test]
+fn a_new_store_is_closed_to_other_users() {
+    use std::os::unix::fs::MetadataExt;
+
+    let data_dir = tempfile::tempdir().unwrap();
+    let store_dir = directory(data_dir.path());
+
+    Store::open(&store_dir).unwrap();
+    let mode = std::fs::metadata(&store_dir).unwrap().mode();
+    assert_eq!(mode & 0o777, 0o700);
+}

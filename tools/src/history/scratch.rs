@@ -68,6 +68,15 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_scratch_directory_is_closed_to_other_users() {
+        let parent = tempfile::tempdir().unwrap();
+        let scratch = ScratchDir::new_in(parent.path()).unwrap();
+
+        let mode = fs::metadata(scratch.path()).unwrap().mode();
+        assert_eq!(mode & 0o777, 0o700);
+    }
+
+    #[test]
     fn creating_a_scratch_directory_deletes_only_scratch_directories_left_by_killed_processes() {
         let parent = tempfile::tempdir().unwrap();
         let running = ScratchDir::new_in(parent.path()).unwrap();

@@ -1,6 +1,7 @@
 use std::{
     assert_matches,
     fs::{self, File},
+    os::unix::fs::MetadataExt,
 };
 
 use axolotl_common::{
@@ -117,4 +118,15 @@ fn private_keys_and_roles_without_effect_are_refused() {
         panic!("the roles are accepted");
     };
     assert_eq!(refusals[0].issue, GenesisFieldIssue::RolesOff);
+}
+
+#[test]
+fn a_staged_genesis_is_closed_to_other_users() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("chain.json");
+    fs::write(&path, document().to_string()).unwrap();
+
+    stage(&path, directory.path(), NOW).unwrap();
+    let mode = fs::metadata(directory.path().join(TEXT)).unwrap().mode();
+    assert_eq!(mode & 0o777, 0o600);
 }

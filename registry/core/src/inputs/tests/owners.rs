@@ -230,3 +230,26 @@ fn owners_get_the_byzantine_model_unless_they_name_crash_which_the_status_then_r
         assert_eq!(fork_warning(state), expected);
     }
 }
+
+#[test]
+fn first_owners_get_the_byzantine_model_unless_they_name_another() {
+    use axolotl_common::FaultModel;
+
+    for (fault_model, expected) in [
+        (None, FaultModel::Byzantine),
+        (Some(FaultModel::Crash), FaultModel::Crash),
+    ] {
+        let mut disk = empty_disk();
+        let mut site = Site::start_with(&mut disk, settings(), &[1, 2, 3, 4]);
+        let change = OwnerChange::Init {
+            owners: founders(),
+            fault_model,
+        };
+        site.input(|core, at| core.governance().change_owners(at, change))
+            .unwrap();
+
+        let chain = site.core().state().membership.chain().unwrap();
+        let proposed = chain.ownerships().next().unwrap();
+        assert_eq!(proposed.fault_model(), Some(expected));
+    }
+}
