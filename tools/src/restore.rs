@@ -261,7 +261,7 @@ async fn start(
     {
         output::note(&format!(
             "warning: the chain runs outside systemd. Before the units take it over, set AXOLOTL_CONFIG={} for them, or they may start it without its tokens (docs/disasters.md)",
-            file.path.display()
+            output::quoted(&file.path.display().to_string())
         ));
     }
 

@@ -6,7 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use axolotl_userfile::modes::{is_mounted_by_platform, is_writable_by_others};
+use axolotl_userfile::{
+    modes::{is_mounted_by_platform, is_writable_by_others},
+    shell::quoted,
+};
 
 use crate::sources::Values;
 
@@ -69,7 +72,7 @@ impl ExposedCredentialFile {
 impl fmt::Display for ExposedCredentialFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let setting = &self.setting_name;
-        let path = self.path.display();
+        let path = quoted(&self.path.to_string_lossy());
         if self.is_writable_by_others {
             write!(
                 f,

@@ -100,7 +100,7 @@ impl fmt::Display for SettingFinding {
             SettingProblem::Partial { why } => f.write_str(why),
             SettingProblem::Running { role } => write!(
                 f,
-                "has no effect: a {role} is already running with another value; run `axolotl down` first to apply it"
+                "has no effect: a {role} is already running with another value; stop the chain first to apply it"
             ),
         }
     }

@@ -5,6 +5,7 @@
 //! plain UTF-8 with LF line endings.
 
 pub mod modes;
+pub mod shell;
 pub mod time;
 pub mod value;
 

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+pub use axolotl_userfile::shell::quoted;
 use axolotl_userfile::time::format_rfc3339_seconds;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
@@ -62,18 +63,6 @@ fn escape_controls(json: &str) -> String {
         }
     }
     escaped
-}
-
-/// Returns `text` as one argument of a shell command, quoted if necessary.
-pub fn quoted(text: &str) -> String {
-    let is_shell_safe = text
-        .chars()
-        .all(|c| c.is_alphanumeric() || "/._-".contains(c));
-    if is_shell_safe {
-        text.to_owned()
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
-    }
 }
 
 /// Writes a line to standard error; errors are ignored.

@@ -1088,7 +1088,7 @@ fn check_number_is_free(catalog: &ArchiveCatalog, own: TimelineId) -> anyhow::Re
     ensure!(
         !(is_new && is_taken),
         "the archive has another timeline {}, from another restore of the same backup. To give this chain a new number, run `axolotl \
-         down`, then `axolotl restore --timeline {own}`; it keeps all its blocks",
+         down`, then `axolotl restore --timeline {own}`, each with this chain's --home or --docker; it keeps all its blocks",
         own.first_epoch
     );
     Ok(())

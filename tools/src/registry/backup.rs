@@ -207,7 +207,7 @@ pub async fn restore(
 
     let age = Duration::from_secs(wall_ms().saturating_sub(contents.taken_at_unix_ms) / 1_000);
     Ok(format!(
-        "{} now contains the registry as it was {} ago. Start it with `axolotl up` or `axolotl registry serve`. Nodes \
+        "{} now contains the registry as it was {} ago. Start it with `axolotl up --home DIR` or `axolotl registry serve`. Nodes \
          refuse it until it takes over. Only if the old registry is permanently lost, run `axolotl \
          registry take-over`.\n",
         data_dir.display(),
@@ -312,7 +312,7 @@ async fn ensure_not_running(address: &HealthArgs, authority: &PublicKey) -> anyh
         {
             bail!(
                 "a registry is running at {url}, and shows its chain only with a read token: stop it if it is \
-             the one in the backup (`axolotl down` for a local chain), or specify another --port"
+             the one in the backup (for a local chain, `axolotl down` with its --home), or specify another --port"
             );
         }
         Err(_) => return Ok(()),

@@ -378,7 +378,8 @@ pub(super) async fn run(
     if staging.is_ready() {
         ensure!(
             !target.leaves_site_unchanged(args),
-            "an interrupted restore is moving its data into place; `axolotl restore` finishes it"
+            "an interrupted restore is moving its data into place; `{}` finishes it",
+            startup.command("restore")
         );
         output::note("Finishing an interrupted restore …");
         site.publish(&staging, &startup, &settings.sources)?;

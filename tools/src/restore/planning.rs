@@ -569,7 +569,7 @@ fn choose_procedure(
         procedure.may_lose_blocks() && !flags.chooses_block() && !flags.only_writes_files;
     if may_lose_blocks_unasked && let Some(disk) = plan::find_repairable_disk(&survey.disks, best) {
         bail!(
-            "{} holds later blocks behind a damaged one that another node has. Run `axolotl up`, so that the nodes repair each other; or give those blocks up with --height {}",
+            "{} holds later blocks behind a damaged one that another node has. Start this chain again, so that the nodes repair each other; or give those blocks up with --height {}",
             disk.label_or_path,
             best.height
         );

@@ -59,8 +59,9 @@ pub(super) async fn check(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
         .find(|disk| disk.state.is_running && disk.can_vote_at(disk.position()));
     if let Some(disk) = running_validator {
         anyhow::bail!(
-            "the validator {} still runs, and a restart would fork its chain; stop it first (`axolotl down`)",
-            disk.label_or_path
+            "the validator {} still runs, and a restart would fork its chain; stop it first (`{}`)",
+            disk.label_or_path,
+            restore.startup.command("down")
         );
     }
 

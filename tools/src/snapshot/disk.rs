@@ -85,7 +85,7 @@ pub(crate) async fn inspect(path: &Path, password: &KeyPasswordArgs) -> anyhow::
     if let Ok(socket) = control_socket::find(path) {
         let response = RegistryClient::on_socket(socket)?.read(HOLDINGS).await.ok();
         let HoldingsResponse { holdings, is_unfit } = response.context(
-            "its node runs, and does not say which blocks it has; stop it (`axolotl down`)",
+            "its node runs, and does not say which blocks it has; stop it (`axolotl down` with its chain's --home)",
         )?;
         let genesis = GenesisOutline::read(&path.join(GENESIS_FILE))?;
         return Ok(DiskState {

@@ -17,7 +17,7 @@ use crate::keys::KeyPasswordArgs;
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{} is in use by process {pid}: this needs a stopped node. Use `axolotl backup`, or stop an observer or the whole chain \
-     (`axolotl down`); a validator that stops alone is replaced",
+     (`axolotl down` with its --home); a validator that stops alone is replaced",
     path.display()
 )]
 pub(super) struct NodeIsRunning {

@@ -57,9 +57,10 @@ pub(super) async fn start(
     if let (Some(existing), Some(requested)) = (existing_validators, requested_validators) {
         ensure!(
             existing == requested,
-            "the chain in {} was created with {existing} validators, not {requested}. Omit --nodes; `axolotl scale \
-             {requested}` changes the number",
-            home.path().display()
+            "the chain in {} was created with {existing} validators, not {requested}. Omit --nodes; `{}` \
+             changes the number",
+            home.path().display(),
+            args.command(&format!("scale {requested}"))
         );
     }
 
@@ -97,7 +98,7 @@ pub(super) async fn start(
     ensure!(
         home.has_store() || !home.join("gateway/gateway.json").exists(),
         "{0} has lost the registry and nodes of the chain that its gateway is pinned to. Put them back, or run \
-         `axolotl restore BACKUP`. To start a new chain instead, run `axolotl down --home {0}` and delete {0}/gateway",
+         `axolotl restore BACKUP --home {0}`. To start a new chain instead, run `axolotl down --home {0}` and delete {0}/gateway",
         home.quoted()
     );
 

@@ -272,7 +272,7 @@ impl StartupOptions {
     }
 
     /// Returns `axolotl VERB` for this very chain, as the user can paste it into a shell.
-    pub(super) fn command(&self, verb: &str) -> String {
+    pub(crate) fn command(&self, verb: &str) -> String {
         let quoted_path = |path: &Path| quoted(&path.to_string_lossy());
         let mut words = Vec::new();
         if self.site.docker {

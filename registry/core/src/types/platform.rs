@@ -22,8 +22,10 @@ impl Platform {
     /// Returns advice on how to restore the chain from its disks and its backup.
     pub(crate) fn restore_advice(self) -> &'static str {
         match self {
-            Self::Processes => "run `axolotl restore --dry-run`",
-            Self::Docker => "run `axolotl restore --docker --dry-run`",
+            Self::Processes => "run `axolotl restore --dry-run` with this chain's --home",
+            Self::Docker => {
+                "run `axolotl restore --docker --dry-run` with this chain's DOCKER_NETWORK"
+            }
             Self::Kubernetes => "follow \"In an outage\" in docs/kubernetes.md",
             Self::Machines => "use restore.yml, or follow docs/disasters.md",
         }
@@ -49,9 +51,11 @@ impl Platform {
     /// Returns advice on how to restart nodes so that the registry does not replace them.
     pub(crate) fn restart_advice(self) -> &'static str {
         match self {
-            Self::Processes => "with SIGKILL, or restart the chain with `axolotl down` and `up`",
+            Self::Processes => {
+                "with SIGKILL, or restart the chain with `axolotl down` and `up`, each with its --home"
+            }
             Self::Docker => {
-                "with SIGKILL, or restart the chain with `axolotl down --docker` and `up --docker`"
+                "with SIGKILL, or restart the chain with `axolotl down --docker` and `up --docker`, each with its DOCKER_NETWORK"
             }
             Self::Kubernetes => "with `kubectl delete pod`",
             Self::Machines => "on their machines",

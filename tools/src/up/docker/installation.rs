@@ -36,7 +36,7 @@ pub(super) fn compose() -> anyhow::Result<&'static str> {
         // Only warn: Compose 1 still works if `down` removes the containers before each change.
         if major.is_some_and(|major| major > LAST_ENGINE_FOR_COMPOSE_1) {
             output::note(&format!(
-                "warning: docker-compose {version} cannot recreate containers on Docker {engine}. Run `axolotl down --docker` before \
+                "warning: docker-compose {version} cannot recreate containers on Docker {engine}. Take the chain down before \
                  you change an image or a setting, or {INSTALL_COMPOSE}"
             ));
         }

@@ -273,7 +273,7 @@ fn prepare(
     ] {
         ensure!(
             project.runs(service)? || TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok(),
-            "port {port} is in use, perhaps by a chain of processes (`axolotl down`); stop that, or set {setting}"
+            "port {port} is in use, perhaps by a chain of processes; stop that, or set {setting}"
         );
     }
 

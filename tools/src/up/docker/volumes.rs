@@ -32,6 +32,8 @@ use crate::{
 pub(crate) struct LockedChainVolumes {
     project: LockedComposeProject,
     access: VolumeAccess,
+    /// The command that stops this chain, for messages.
+    stop_command: String,
     /// The volume of each disk that [`Self::disks`] found, by the name that it gave the disk.
     volume_by_disk: OnceLock<BTreeMap<String, String>>,
 }
@@ -49,6 +51,7 @@ impl LockedChainVolumes {
         Ok(Self {
             access: VolumeAccess::new(&project)?,
             project,
+            stop_command: args.command("down"),
             volume_by_disk: OnceLock::new(),
         })
     }
@@ -82,7 +85,8 @@ impl LockedChainVolumes {
         let volume = volume.with_context(|| format!("{label} has no volume"))?;
         ensure!(
             list(&["ps", "--quiet", "--filter", &format!("volume={volume}")])?.is_empty(),
-            "{label} runs, so its volume {volume} cannot be copied; stop it first (`axolotl down --docker`)"
+            "{label} runs, so its volume {volume} cannot be copied; stop it first (`{}`)",
+            self.stop_command
         );
 
         let copy = work.join(volume);
