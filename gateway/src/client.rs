@@ -497,6 +497,8 @@ impl GatewayHttpClient {
                 continue;
             }
 
+            // An abandoned follower also reports that it is syncing.
+            node.set_abandoned(status.abandoned);
             if status.syncing {
                 return NodeProbeResult::Unavailable;
             }
@@ -518,7 +520,6 @@ impl GatewayHttpClient {
             self.genesis_height.get_or_init(|| status.genesis_height);
 
             node.read_lanes.set_open(lanes);
-            node.set_abandoned(status.abandoned);
             node.set_oldest_height(status.oldest_block, status.genesis_height);
             return NodeProbeResult::Synced {
                 address: address.clone(),
@@ -526,6 +527,8 @@ impl GatewayHttpClient {
                 is_ready: status.is_ready_for_transactions,
             };
         }
+
+        node.set_abandoned(false);
         outcome
     }
 

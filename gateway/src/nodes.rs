@@ -396,12 +396,10 @@ impl Nodes {
         all.iter().all(|node| is_down(node) || !node.is_witness()) && all.iter().any(is_down)
     }
 
-    /// Returns whether nodes respond, but only those of an abandoned branch. They stay callable, so
-    /// that clients get an error which names the cause.
+    /// Returns whether nodes of an abandoned branch respond, and no other node is callable.
     pub(crate) fn are_abandoned(&self) -> bool {
-        let callable = self.callable();
         let is_abandoned = |node: &Arc<Node>| node.is_abandoned.load(Ordering::Relaxed);
-        !callable.is_empty() && callable.iter().all(is_abandoned)
+        self.all().iter().any(is_abandoned) && self.callable().iter().all(is_abandoned)
     }
 
     /// Returns whether a node responds, and has the blocks to answer clients.

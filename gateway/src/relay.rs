@@ -322,7 +322,7 @@ impl Relay {
             if is_last_round {
                 self.metrics.unanswered_requests.inc();
                 return RelayOutcome {
-                    reply: Reply::no_node(),
+                    reply: self.reply_without_node(),
                     answering_node: None,
                     earlier_attempt_may_have_arrived: may_have_arrived,
                 };
@@ -330,6 +330,15 @@ impl Relay {
 
             sleep(ROUND_PAUSE).await;
             self.nodes.wait_for_one(remaining_time).await;
+        }
+    }
+
+    /// Returns the answer for when no node can be called, with the cause if that is known.
+    pub(crate) fn reply_without_node(&self) -> Reply {
+        if self.nodes.are_abandoned() {
+            Reply::abandoned()
+        } else {
+            Reply::no_node()
         }
     }
 

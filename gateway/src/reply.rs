@@ -10,6 +10,7 @@ use axolotl_common::{
 use axolotl_jsonrpc::{
     answers::{AnswerBudget, AnswerBudgetReservation, AnswerBuffer},
     error::{ErrorKind, RpcError},
+    reasons::ABANDONED_TIMELINE,
     source::EventError,
 };
 use axum::{
@@ -355,6 +356,16 @@ impl Reply {
     pub(crate) fn no_node() -> Self {
         let text = "no node of the chain is available; try again, and check `axolotl status` if this persists";
         Self::unavailable(text)
+    }
+
+    /// Returns the answer for when the nodes that respond are on an abandoned branch.
+    pub(crate) fn abandoned() -> Self {
+        let text = "the branch of this gateway's nodes was abandoned; use an endpoint of the chain that continues";
+        let error = RpcError::server(text.to_owned()).because(ABANDONED_TIMELINE);
+        Self {
+            status: StatusCode::SERVICE_UNAVAILABLE,
+            ..Self::refused(None, &error.into())
+        }
     }
 
     /// Returns the answer to a call that may succeed later.

@@ -82,6 +82,8 @@ struct Chain {
     oldest: u64,
     /// Has just started, and reaches no other node.
     is_alone: bool,
+    /// Reports itself as a follower on an abandoned branch does.
+    is_abandoned: bool,
     /// Joined by state sync, and lacks old state.
     lacks_state: bool,
     /// Refuses searches for logs as an overloaded node does.
@@ -251,8 +253,9 @@ fn answer(chain: &Mutex<Chain>, headers: &HeaderMap, call: &Value) -> Response {
     let result = match method {
         "axolotl_status" => json!({
             "peer_id": "any", "chain_id": 7777, "genesis_hash": chain.genesis_hash(),
-            "height": chain.height, "epoch": chain.epoch, "syncing": false,
-            "oldest_block": chain.oldest, "ready": !chain.is_alone,
+            "height": chain.height, "epoch": chain.epoch, "syncing": chain.is_abandoned,
+            "oldest_block": chain.oldest, "ready": !chain.is_alone && !chain.is_abandoned,
+            "abandoned": chain.is_abandoned,
         }),
         "eth_blockNumber" => json!(height),
         // Even when cut off, so that tests see what the gateway concludes by itself.

@@ -1,10 +1,10 @@
 //! Keeps the proofs that this node's branch was [abandoned](axolotl_common::abandonment), across
-//! restarts. A follower's proof is in [`crate::follow`].
+//! restarts. A follower that has verified an epoch record keeps that in [`crate::follow`].
 
 use anyhow::Context;
 use axolotl_chain::Chain;
 use axolotl_common::{
-    abandonment::{Abandonment, ArchivedBranch},
+    abandonment::{Abandonment, ArchivedBranch, BranchPoint},
     registry_api::HealthResponse,
 };
 use axolotl_storage::{DataDir, data_dir::CONFLICT_RECORD};
@@ -52,13 +52,21 @@ impl BranchEvidence {
     /// Takes note of the answer to a heartbeat.
     pub(crate) fn note_answer(&self, data: &DataDir, answer: &HealthResponse) {
         let before = *self.archived_branch.read();
-        let branch = before.after(answer);
-        if branch == before {
+        self.replace(data, before.after(answer));
+    }
+
+    /// Takes note of the branch point that a follower's upstreams name, or that they name none.
+    pub(crate) fn note_upstreams(&self, data: &DataDir, point: Option<BranchPoint>) {
+        self.replace(data, ArchivedBranch(point));
+    }
+
+    fn replace(&self, data: &DataDir, branch: ArchivedBranch) {
+        if branch == *self.archived_branch.read() {
             return;
         }
         *self.archived_branch.write() = branch;
 
-        // A failing disk must not stop the refusal. The registry repeats it after a restart.
+        // A failing disk must not stop the refusal. Its source repeats it after a restart.
         if let Err(error) = block_in_place(|| store(data, branch)) {
             tracing::error!(%error, "cannot record the branch point in the data directory");
         }
@@ -78,7 +86,7 @@ fn store(data: &DataDir, branch: ArchivedBranch) -> anyhow::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use axolotl_common::{Epoch, Height, abandonment::BranchPoint};
+    use axolotl_common::{Epoch, Height};
 
     use super::*;
 

@@ -84,7 +84,7 @@ pub(crate) struct Node {
     /// Who may call JSON-RPC, and the address on which it listens.
     pub(crate) rpc_access: RpcAccess,
     pub(crate) rpc_listen_address: IpAddr,
-    pub(crate) branch_evidence: BranchEvidence,
+    pub(crate) branch_evidence: Arc<BranchEvidence>,
     /// The upstreams, if this node is a follower.
     pub(crate) follower: Option<Arc<Follower>>,
 }

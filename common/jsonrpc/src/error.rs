@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use alloy_primitives::{B256, Bytes, U256, hex};
+use axolotl_common::abandonment::{Abandonment, BranchPoint};
 use axolotl_service::{
     http_server::{
         BodyError,
@@ -12,6 +13,8 @@ use axolotl_service::{
 };
 use hyper::StatusCode;
 use serde_json::{Value, json};
+
+use crate::reasons::{ABANDONED_TIMELINE, BLOCK_NOT_HELD};
 
 /// Kinds of errors, with the codes of JSON-RPC 2.0, EIP-1474 and geth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,6 +88,8 @@ enum ErrorData {
     Reason(&'static str),
     /// A reason code relayed from another node, whose release may have other codes.
     Relayed(Box<str>),
+    /// Where the chain has left the node's branch. The node's followers need it to refuse too.
+    AbandonedAt(BranchPoint),
     /// The id of the request, under which the cause is logged.
     Request(RequestId),
 }
@@ -132,7 +137,7 @@ impl RpcError {
             "{hash} is not known: it may be from before block {first_height}, and older blocks are not served here now; ask a \
              gateway or follower whose HISTORY_URL has them, or set WITHOUT=old-history if they are given up"
         );
-        Self::server(message).because(crate::reasons::BLOCK_NOT_HELD)
+        Self::server(message).because(BLOCK_NOT_HELD)
     }
 
     /// Creates [`Self::hash_before_history`] for a transaction. It begins with geth's text, on which
@@ -144,6 +149,18 @@ impl RpcError {
             error.message
         );
         error
+    }
+
+    /// Creates the refusal of a node whose blocks do not count as final.
+    pub fn abandoned(abandonment: Abandonment) -> Self {
+        let error = Self::server(format!("{abandonment}; use an endpoint of that chain"));
+        match abandonment {
+            Abandonment::Timeline(point) => Self {
+                data: Some(ErrorData::AbandonedAt(point)),
+                ..error
+            },
+            Abandonment::Conflict => error.because(ABANDONED_TIMELINE),
+        }
     }
 
     /// Creates an error of the kind [`ErrorKind::Timeout`].
@@ -240,6 +257,7 @@ impl RpcError {
         match &self.data {
             Some(ErrorData::Reason(reason)) => Some(reason),
             Some(ErrorData::Relayed(reason)) => Some(reason),
+            Some(ErrorData::AbandonedAt(_)) => Some(ABANDONED_TIMELINE),
             _ => None,
         }
     }
@@ -274,6 +292,9 @@ impl RpcError {
             }
             Some(ErrorData::Reason(reason)) => object["data"] = json!({ "reason": reason }),
             Some(ErrorData::Relayed(reason)) => object["data"] = json!({ "reason": reason }),
+            Some(ErrorData::AbandonedAt(point)) => {
+                object["data"] = json!({ "reason": ABANDONED_TIMELINE, "branch_point": point });
+            }
             Some(ErrorData::Request(id)) => object["data"] = json!({ "request": id.as_str() }),
             None => {}
         }

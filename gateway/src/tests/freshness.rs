@@ -38,6 +38,24 @@ async fn the_gateway_reports_itself_stale_once_its_only_node_is_cut_off_for_long
 }
 
 #[tokio::test]
+async fn a_gateway_names_the_cause_while_its_only_follower_is_on_an_abandoned_branch() {
+    let node = Node::start(9);
+    let client = Client::before(&[&node]).await;
+    let nodes = &client.gateway.relay.nodes;
+
+    node.chain().is_abandoned = true;
+    until("the node is given up", || nodes.count() == 0).await;
+    let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "eth_blockNumber" });
+    let answer = client.post(&call).await;
+    assert_eq!(answer["error"]["data"]["reason"], "abandoned_timeline");
+
+    node.chain().is_abandoned = false;
+    until("the node is back", || nodes.count() == 1).await;
+    assert_eq!(client.call("eth_blockNumber", json!([])).await, "0x9");
+    assert_eq!(probe(&client, "/readyz").await, StatusCode::OK);
+}
+
+#[tokio::test]
 async fn a_gateway_that_never_had_a_current_node_fails_the_probe_at_once() {
     let node = Node::start(9);
     node.chain().is_alone = true;

@@ -3,8 +3,7 @@
 //! Methods are refused unless they are listed here, so that a new method cannot leak a lost block.
 //! Snapshots and block streams are not affected: they may be the way to the last copy.
 
-use axolotl_common::{Height, abandonment::Abandonment};
-use axolotl_jsonrpc::reasons::ABANDONED_TIMELINE;
+use axolotl_common::Height;
 
 use super::{RpcError, RpcServerState};
 
@@ -47,23 +46,18 @@ fn checks_its_blocks(method: &str) -> bool {
     )
 }
 
-fn refusal(abandonment: Abandonment) -> RpcError {
-    RpcError::server(format!("{abandonment}; use an endpoint of that chain"))
-        .because(ABANDONED_TIMELINE)
-}
-
 impl RpcServerState {
     /// Refuses if the branch was abandoned.
     pub(super) fn check_not_abandoned(&self) -> Result<(), RpcError> {
         let abandonment = self.context.node.abandonment();
-        abandonment.map(refusal).map_or(Ok(()), Err)
+        abandonment.map(RpcError::abandoned).map_or(Ok(()), Err)
     }
 
     /// Refuses a height above the branch point.
     pub(super) fn check_branch(&self, height: u64) -> Result<(), RpcError> {
         match self.context.node.abandonment() {
             Some(why) if why.covers(Height(height)) && height > self.origin_height() => {
-                Err(refusal(why))
+                Err(RpcError::abandoned(why))
             }
             _ => Ok(()),
         }

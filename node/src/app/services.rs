@@ -97,6 +97,7 @@ impl Services {
                 let parts = follow::FollowerComponents {
                     chain: chain.clone(),
                     data_dir: Arc::clone(data),
+                    branch_evidence: Arc::clone(&services.node.branch_evidence),
                     sync: services.node.sync.clone(),
                     sources: services.node.chain_data_sources.clone(),
                     applier: Arc::clone(&consensus.block_applier),
@@ -292,7 +293,7 @@ fn assemble_node(
     let meters = &consensus.instrumentation;
 
     Ok(Node {
-        branch_evidence: BranchEvidence::open(data)?,
+        branch_evidence: Arc::new(BranchEvidence::open(data)?),
         label: watch::Sender::new(storage.node_id.clone()),
         volume_id: data.volume_id(),
         incarnation: data.incarnation(),

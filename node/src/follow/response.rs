@@ -1,5 +1,6 @@
 //! Reads the JSON-RPC responses of an upstream, which may be hostile. Performs no I/O.
 
+use axolotl_common::abandonment::BranchPoint;
 use axolotl_network::speed::max_transferred_bytes;
 use axolotl_rpc::{Relayed, RpcError, followers::protocol};
 use axolotl_service::url_secrets::UrlSecrets;
@@ -17,6 +18,8 @@ pub(crate) struct UpstreamRpcError {
     pub(super) code: i64,
     pub(crate) message: String,
     pub(super) reason: Option<String>,
+    /// Where the upstream says that the chain has left its branch.
+    pub(super) branch_point: Option<BranchPoint>,
 }
 
 #[derive(Deserialize)]
@@ -39,6 +42,7 @@ struct ErrorObject<'a> {
 #[derive(Deserialize)]
 struct ErrorData {
     reason: String,
+    branch_point: Option<BranchPoint>,
 }
 
 impl<'a> Response<'a> {
@@ -47,14 +51,16 @@ impl<'a> Response<'a> {
             return Ok(self.result.unwrap_or(RawValue::NULL));
         };
 
-        let reason = error
+        let data = error
             .data
-            .and_then(|data| serde_json::from_str::<ErrorData>(data.get()).ok())
-            .map(|data| data.reason);
+            .and_then(|data| serde_json::from_str::<ErrorData>(data.get()).ok());
+        let branch_point = data.as_ref().and_then(|data| data.branch_point);
+        let reason = data.map(|data| data.reason);
         Err(UpstreamRpcError {
             code: error.code,
             message: secrets.quote(error.message.as_bytes()),
             reason: reason.filter(|reason| reason.len() <= MAX_REASON_BYTES),
+            branch_point,
         })
     }
 }
@@ -107,6 +113,7 @@ pub(crate) fn relayed(
             code,
             message,
             reason,
+            ..
         }) => Err(RpcError::relayed(code, message, reason.as_deref())),
     };
     Ok(responses.into_iter().map(relay).collect())

@@ -4,6 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use axolotl_chain::Chain;
+use axolotl_common::abandonment::BranchPoint;
 use axolotl_engine::sync::{BlockApplier, ChainDataSources, SyncHandle, UpstreamOffer};
 use axolotl_network::speed::MinSpeed;
 use axolotl_rpc::followers::protocol::{
@@ -21,6 +22,7 @@ use super::{
     endpoint::{UpstreamClient, UpstreamFailure},
     source::{UpstreamSource, sync_block},
 };
+use crate::branch::BranchEvidence;
 
 /// The timeout of a long poll, which the primary holds for up to 4 s. A response with blocks may
 /// take longer, as long as data keeps arriving.
@@ -39,6 +41,7 @@ const STALLED_CONNECTION_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) struct FollowerComponents {
     pub(crate) chain: Chain,
     pub(crate) data_dir: Arc<DataDir>,
+    pub(crate) branch_evidence: Arc<BranchEvidence>,
     pub(crate) sync: SyncHandle,
     pub(crate) sources: ChainDataSources,
     pub(crate) applier: Arc<dyn BlockApplier>,
@@ -126,6 +129,7 @@ impl UpstreamPoller<'_> {
                 outcome.as_ref().ok().map(|(announced, _)| announced),
                 &mut last_logged_failure,
             );
+            self.review_branch(outcome.is_ok());
 
             // After a poll whose blocks advanced the chain, poll again at once.
             let brought_blocks = matches!(outcome, Ok((_, true)));
@@ -143,6 +147,35 @@ impl UpstreamPoller<'_> {
                 () = standing_changed.notified() => {}
             }
         }
+    }
+
+    /// Makes the follower refuse clients once its upstreams all do, until one of them answers again.
+    /// An upstream that goes silent ends no refusal: an abandoned site is soon switched off.
+    fn review_branch(&self, has_answered: bool) {
+        let FollowerComponents {
+            branch_evidence,
+            data_dir,
+            ..
+        } = &**self.components;
+
+        if has_answered {
+            branch_evidence.note_upstreams(data_dir, None);
+        } else if let Some(point) = self.unanimous_branch_point() {
+            branch_evidence.note_upstreams(data_dir, Some(point));
+        }
+    }
+
+    /// Returns the highest branch point, if every upstream's last answer names one. So a liar beside
+    /// an honest upstream can neither begin a refusal nor widen it.
+    fn unanimous_branch_point(&self) -> Option<BranchPoint> {
+        let roster = self.follower.upstream_roster.lock();
+        let points: Option<Vec<BranchPoint>> = (0..self.follower.upstreams.len())
+            .map(|index| match roster.head_of(index) {
+                Err(UpstreamFailure::Refused(refusal)) => refusal.branch_point,
+                _ => None,
+            })
+            .collect();
+        points?.into_iter().max_by_key(|point| point.base)
     }
 
     /// Requests the head, and applies the records and blocks that come with it. Returns the

@@ -112,7 +112,7 @@ const NODE_MODULES: [(&str, &[&str]); 26] = [
     ("branch", &[]),
     ("catch_up", &[]),
     ("config", &[]),
-    ("follow", &["admin", "config"]),
+    ("follow", &["admin", "branch", "config"]),
     ("fuzzing", &["follow"]),
     ("history", &["config", "metrics"]),
     ("pool_sync", &["admin", "node"]),

@@ -51,6 +51,12 @@ async fn an_abandoned_node_takes_no_transaction_and_serves_only_blocks_up_to_the
         assert_refused(&rpc, method, params).await;
     }
 
+    let refusal = call(&rpc, "axolotl_sync", json!([""])).await.unwrap_err();
+    assert_eq!(
+        refusal.to_json()["data"]["branch_point"],
+        json!({ "epoch": 64, "base": 1 })
+    );
+
     let receipt = ok(&rpc, "eth_getTransactionReceipt", json!([kept])).await;
     assert_eq!(receipt["blockNumber"], "0x1");
     assert_eq!(

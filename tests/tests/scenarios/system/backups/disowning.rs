@@ -13,6 +13,7 @@ use axolotl_tests::{
     Acknowledged, checks,
     cluster::{CALL, START},
     damage::files,
+    followers::Follower,
     load,
     old_history::OldHistory,
     wait,
@@ -237,11 +238,9 @@ async fn old_backups_expire_after_an_archive_branch_is_disowned_and_that_branch_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_site_refuses_clients_from_the_proof_of_a_later_timeline_until_it_is_disowned()
 -> anyhow::Result<()> {
-    let sites = Sites::new().await?;
-    let Sites {
-        old, new, archive, ..
-    } = &sites;
-    lose_site(new).await?;
+    let mut sites = Sites::new().await?;
+    let archive = &sites.archive.clone();
+    lose_site(&sites.new).await?;
 
     // Hide the later timeline, so that the old validator votes like one that was only suspended.
     let name = format!("{:08}-", sites.timeline);
@@ -250,12 +249,18 @@ async fn a_running_site_refuses_clients_from_the_proof_of_a_later_timeline_until
         let object = file.strip_prefix(archive).unwrap_or(file);
         object.to_string_lossy().contains(&name)
     });
-    let hidden = |index: usize| old.path(&format!("hidden-{index}"));
+    let hiding_place = sites.old.path("hidden");
+    let hidden = |index: usize| hiding_place.with_extension(index.to_string());
     for (index, object) in later_objects.iter().enumerate() {
         fs::rename(object, hidden(index))?;
     }
-    let gateway = old.up(&settings(archive), "").await?;
+    let variables = format!("NODE_ENV=SERVE_FOLLOWERS=true {}", settings(archive));
+    let gateway = sites.old.up(&variables, "").await?;
+    let followers = Follower::two_tiers(&mut sites.old.0, &gateway).await?;
+    let clients = followers.each_ref().map(|one| one.client().clone());
+    let old = &sites.old;
     let lost = load::transact(&gateway, 0, START).await?;
+    checks::all_present(&clients, &[sites.kept, lost]).await?;
     for (index, object) in later_objects.iter().enumerate() {
         fs::create_dir_all(object.parent().context("no directory")?)?;
         fs::rename(hidden(index), object)?;
@@ -274,10 +279,21 @@ async fn a_running_site_refuses_clients_from_the_proof_of_a_later_timeline_until
     .await?;
     let payment = load::transact(&gateway, 0, START).await;
     ensure!(payment.is_err(), "{payment:?}");
+    for follower in &followers {
+        follower.wait_unready("abandoned_timeline").await?;
+        checks::refuses_abandoned(follower.client(), sites.kept, lost).await?;
+    }
 
     old.run(&sites.disown()).await?;
     let next = wait::until("a receipt", START, || load::transact(&gateway, 0, START)).await?;
     checks::all_present(&[gateway], &[sites.kept, lost, next]).await?;
+    for follower in &followers {
+        follower.wait_ready().await?;
+    }
+    checks::all_present(&clients, &[sites.kept, lost, next]).await?;
+    for follower in &followers {
+        follower.stop().await?;
+    }
     old.run("down").await?;
     sites.finish().await
 }
