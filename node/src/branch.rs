@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 use tokio::task::block_in_place;
 
 /// The name under which the branch point is stored in the data directory.
-const BRANCH_POINT_RECORD: &str = "branch_point";
+const BRANCH_POINT_RECORD: &str = "branch-point";
 
 /// What is known against this node's branch.
 pub(crate) struct BranchEvidence {
