@@ -14,7 +14,7 @@ use std::{
     fs::{self, File},
     io::{self, Read, Seek, Write},
     iter,
-    os::unix::fs::{DirBuilderExt, MetadataExt, fchown},
+    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, fchown},
     path::{Component, Path, PathBuf},
 };
 
@@ -22,7 +22,7 @@ use anyhow::{Context, anyhow, bail, ensure};
 pub(crate) use axolotl_client::output::quoted;
 use axolotl_client::output::{self, UsageError};
 use axolotl_common::{NodeId, genesis::GenesisDocument};
-use axolotl_files::read_if_exists;
+use axolotl_files::{create_private_file, read_if_exists};
 use axolotl_genesis::read_served;
 use axolotl_large_genesis::staged::SUMMARY_FILE;
 use axolotl_storage::{DataDir, data_dir::MAX_GENESIS_BYTES};
@@ -254,7 +254,9 @@ impl ChainHome {
     pub(crate) fn write_description(&self, description: &Description) -> anyhow::Result<()> {
         let path = self.join("home.json");
         let temporary_path = self.join("home.json.new");
-        fs::write(&temporary_path, serde_json::to_vec_pretty(description)?)
+        let bytes = serde_json::to_vec_pretty(description)?;
+        create_private_file(&temporary_path)
+            .and_then(|mut file| file.write_all(&bytes))
             .and_then(|()| fs::rename(&temporary_path, &path))
             .map_err(|error| {
                 // The temporary file may never have been created.
@@ -286,7 +288,9 @@ impl ChainHome {
                 return Ok(None);
             }
 
+            // Any user who can read the file could lock it, and so hold up every start and stop.
             let opened = File::options()
+                .mode(0o600)
                 .create(true)
                 .truncate(false)
                 .read(true)
