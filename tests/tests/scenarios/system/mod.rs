@@ -45,6 +45,7 @@ mod members;
 mod moving_in;
 mod moving_names;
 mod name_servers;
+mod neighbour;
 mod observers;
 mod offline_keys;
 mod old_blocks;
