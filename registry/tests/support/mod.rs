@@ -335,7 +335,7 @@ pub fn beat(i: u8, seq: u64, height: u64) -> Heartbeat {
         tls_expires_unix_s: None,
         lacks_credential: false,
         pending_governance_proposal: None,
-        txpools_copied_up_to_epoch: Epoch(u64::MAX),
+        txpools_copied_up_to_epoch: Epoch(axolotl_common::ids::MAX_HEIGHT),
         state_history: Default::default(),
         is_data_directory_lost: false,
         is_archive_node: false,

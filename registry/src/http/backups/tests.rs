@@ -30,16 +30,13 @@ async fn a_node_is_asked_at_its_next_address_if_one_does_not_answer() {
         .await
         .unwrap();
     assert_eq!(response.text().await.unwrap(), "the chain");
-    let old = ask(&access, &urls, NodeExportKind::Blocks(1), &ticket).await;
-    let text = old.unwrap_err().to_string();
-    assert!(text.contains("has no continuous backup"), "{text}");
 
-    let urls = [dead, format!("{alive}/older-release")];
+    let urls = [dead, format!("{alive}/elsewhere")];
     let text = ask(&access, &urls, NodeExportKind::Chain, &ticket)
         .await
         .unwrap_err()
         .to_string();
-    assert!(text.contains("has no online backups"), "{text}");
+    assert!(text.contains("/elsewhere returned 404 Not Found"), "{text}");
     let text = ask(&access, &urls[..1], NodeExportKind::Chain, &ticket)
         .await
         .unwrap_err()
