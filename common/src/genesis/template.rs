@@ -500,7 +500,7 @@ mod tests {
         assert_eq!(template.differences(&formed), []);
         let params = formed.initial_params();
         let expected = format!(
-            "max-code-bytes=49152 fee-recipient={} block-reward=16wei",
+            "max-code-bytes=49152 fee-recipient={} block-reward=16wei oldest-release=0.7",
             DEV_ACCOUNTS[0].to_lowercase()
         );
         assert_eq!(
