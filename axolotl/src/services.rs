@@ -110,7 +110,7 @@ fn start<S: Service>(
     let help = format!("axolotl {name} --help");
     let config = S::read(&values, sources);
 
-    // Whoever can write a file with credentials decides who is admitted.
+    // Any user who can write a file with credentials decides who is admitted.
     let (writable_files, readable_files): (Vec<_>, Vec<_>) = config
         .iter()
         .flat_map(|config| S::exposed_files(config, &values))

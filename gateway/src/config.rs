@@ -11,7 +11,7 @@ use std::{
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_old_chain::ChainCopy;
 use axolotl_service::{
-    audience::Audience,
+    audience::{self, Audience},
     http_client::TlsTrust,
     http_url,
     origins::AllowedOrigins,
@@ -33,8 +33,6 @@ use axolotl_settings::{
 };
 use clap::{ArgAction, Args};
 use reqwest::Url;
-
-use crate::warnings::GatewayWarning;
 
 /// Default address of the registry.
 const DEFAULT_REGISTRY_URL: &str = "http://127.0.0.1:9090";
@@ -364,7 +362,9 @@ impl Service for GatewayArgs {
         let lacks_credential = config
             .access
             .lacks_credential_at(config.listen_address.ip());
-        Vec::from_iter(lacks_credential.then(|| GatewayWarning::NoCredential.to_string()))
+
+        let fault = format!("the gateway {}", audience::remedy("GATEWAY_TOKEN_FILE"));
+        Vec::from_iter(lacks_credential.then_some(fault))
     }
 
     fn validate(

@@ -85,15 +85,18 @@ impl fmt::Display for Waiver {
     }
 }
 
-impl FromStr for Waiver {
-    type Err = String;
+/// An entry of `WITHOUT` that names no protection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected one of {}", Vec::from_iter(Waiver::all().map(Waiver::name)).join(", "))]
+pub struct UnknownWaiver;
 
-    fn from_str(text: &str) -> Result<Self, String> {
-        let found = Self::all().find(|waiver| waiver.name().eq_ignore_ascii_case(text.trim()));
-        found.ok_or_else(|| {
-            let known: Vec<&str> = Self::all().map(Self::name).collect();
-            format!("expected one of {}", known.join(", "))
-        })
+impl FromStr for Waiver {
+    type Err = UnknownWaiver;
+
+    fn from_str(text: &str) -> Result<Self, UnknownWaiver> {
+        Self::all()
+            .find(|waiver| waiver.name().eq_ignore_ascii_case(text.trim()))
+            .ok_or(UnknownWaiver)
     }
 }
 

@@ -316,6 +316,7 @@ const PACKAGES: [(&str, &[&str]); 47] = [
             "ledger",
             "old-chain",
             "service",
+            "settings",
             "storage",
             "userfile",
         ],

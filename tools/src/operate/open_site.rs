@@ -37,7 +37,8 @@ pub(super) async fn ensure_chosen(
 ) -> anyhow::Result<()> {
     // Once a node runs a later release, the command may be a rollback, which nothing may hold up.
     let mut versions = status.nodes.values().map(|node| &node.software_version);
-    let is_first_step = versions.all(|text| text.is_empty() || text.starts_with(OPEN_RELEASE));
+    let is_first_step =
+        versions.all(|version| version.is_empty() || version.starts_with(OPEN_RELEASE));
     let is_real = status.chain_id.is_some()
         && !is_development_chain(status.chain_id, status.is_marked_for_development);
     let is_declared_here = sources

@@ -5,7 +5,7 @@ fn an_unknown_entry_is_refused_with_the_known_ones() {
     assert_eq!(" Old-History".parse(), Ok(Waiver::OldHistory));
     assert_eq!("rpc_methods".parse(), Ok(Waiver::Setting("RPC_METHODS")));
 
-    let error = "token".parse::<Waiver>().unwrap_err();
+    let error = "token".parse::<Waiver>().unwrap_err().to_string();
     assert!(Waiver::all().all(|waiver| error.contains(waiver.name())));
 }
 
