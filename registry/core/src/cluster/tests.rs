@@ -6,6 +6,7 @@ use std::time::Duration;
 use axolotl_common::{
     Epoch, Height, KeyPair, Member, NodeId, ProcessId, SupportedVersions, VolumeId,
     genesis::{AxolotlGenesis, ConsensusTiming, GenesisDocument, dev_genesis},
+    ids::MAX_HEIGHT,
     membership::MAX_MEMBERS,
     owners::FoundingOwner,
     registry_api::{
@@ -42,7 +43,7 @@ use crate::{
 
 pub(crate) const AT: Now = Duration::from_secs(100);
 /// A `pool_epoch` with which no node that leaves is kept running for its pool.
-pub(crate) const EVERY_POOL_COPIED: Epoch = Epoch(u64::MAX);
+pub(crate) const EVERY_POOL_COPIED: Epoch = Epoch(MAX_HEIGHT);
 
 pub(crate) fn output() -> EffectCollector {
     EffectCollector::new(
