@@ -956,10 +956,12 @@ node10  -      -       -          -      -        -             -       -       
             ("ready", json!(["node2"]), true, [1, 2]),
             ("ready", json!(["node10"]), true, [1, 2]),
             ("preparing", json!(["node2", "node10"]), false, [1, 2]),
-            ("expired", json!([]), true, [3, 3]),
+            ("expired", json!([]), true, [3, 4]),
         ] {
             let shown = json!({"zone": "a", "phase": phase, "until": "2026-01-01T01:00:00Z", "nodes": nodes});
             status.zone_maintenance = serde_json::from_value(shown).unwrap();
+            let expiry = Notice::new(axolotl_common::registry_api::MAINTENANCE_EXPIRED, "text");
+            status.warnings = Vec::from_iter((phase == "expired").then_some(expiry));
             status.is_consensus_possible = has_quorum;
             status.health_conditions = conditions::evaluate(&status);
             let found = [StatusCheckStrictness::Check, StatusCheckStrictness::Strict]
