@@ -36,6 +36,8 @@ struct Sites {
     kept: Acknowledged,
     /// That of the new site.
     timeline: u64,
+    /// When the old site had stopped, and the restore began.
+    restored_at: SystemTime,
 }
 
 impl Sites {
@@ -49,6 +51,7 @@ impl Sites {
         old.archived(kept.block_number).await?;
         old.run("down").await?;
 
+        let restored_at = SystemTime::now();
         let new = Shell::new()?;
         new.run(&format!("restore {url} --password-file pass {CONSENTS}"))
             .await?;
@@ -61,6 +64,7 @@ impl Sites {
             history,
             kept,
             timeline,
+            restored_at,
         })
     }
 
@@ -247,7 +251,10 @@ async fn a_running_site_refuses_clients_from_the_proof_of_a_later_timeline_until
     let mut later_objects = files(archive)?;
     later_objects.retain(|file| {
         let object = file.strip_prefix(archive).unwrap_or(file);
-        object.to_string_lossy().contains(&name)
+        // The name of a base does not tell its timeline.
+        let is_later_base =
+            object.starts_with("bases") && is_written_since(file, sites.restored_at);
+        is_later_base || object.to_string_lossy().contains(&name)
     });
     let hiding_place = sites.old.path("hidden");
     let hidden = |index: usize| hiding_place.with_extension(index.to_string());
