@@ -49,6 +49,11 @@ pub async fn found(
     let genesis_file = scratch.path().join("genesis.json");
     fs::write(&genesis_file, genesis.to_string())?;
 
+    // An adopted registry starts only the nodes whose disks belong to a chain.
+    for (_, directory) in validators {
+        fs::copy(&genesis_file, directory.join("genesis.json"))?;
+    }
+
     let mut adopt = Command::new(binaries::axolotl()?);
     adopt.args(["registry", "adopt"]).env_clear();
     adopt.arg("--genesis").arg(genesis_file);

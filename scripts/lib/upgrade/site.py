@@ -233,7 +233,10 @@ class Site:
 
         genesis = json.loads(self.run(release, "genesis", "make", *flags))
         del genesis["axolotl"]["oldestRelease"], genesis["axolotl"]["compactStorage"]
-        genesis_file.write_text(json.dumps(genesis))
+        disks = [self.chain.home / "nodes" / label / "data" for label in VALIDATORS]
+        # An adopted registry starts only the nodes whose disks belong to a chain.
+        for file in (genesis_file, *(disk / "genesis.json" for disk in disks)):
+            file.write_text(json.dumps(genesis))
         self.administer(release, "registry", "adopt", "--genesis", genesis_file, "--authority-key", key_file)
 
     def _spawn(self, name: str, release: Release, arguments: list[str], settings: dict[str, str]) -> None:
