@@ -479,12 +479,8 @@ impl Service for NodeArgs {
         let mut advertised_hosts = advertised_hosts.split_terminator(',').map(str::to_owned);
 
         Some(Config {
-            is_old_history_waived: self
-                .without
-                .has(Waiver::OldHistory),
-            trusts_operator: self
-                .without
-                .has(Waiver::ByzantineModel),
+            is_old_history_waived: self.without.has(Waiver::OldHistory),
+            trusts_operator: self.without.has(Waiver::ByzantineModel),
             serves_followers: self
                 .follow
                 .should_serve_followers
