@@ -161,7 +161,9 @@ def test_cached_credentials_give_no_other_site_access(page, other_site):
     plain = URLS[0].replace("https", "wss")
 
     def answered():
-        return [line for line in requests.get(f"{URLS[0]}/metrics", **TRUST).text.splitlines() if 'token="explorer"' in line]
+        reader = {"authorization": f"Bearer {(SECRETS / 'read_token').read_text().strip()}"}
+        metrics = requests.get(f"{URLS[0]}/metrics", headers=reader, **TRUST).text
+        return [line for line in metrics.splitlines() if 'token="explorer"' in line]
 
     for script, *arguments in [(over_socket, plain, CALL), (over_http, URLS[0], CALL, "application/json"), (over_http, URLS[0], CALL, "text/plain")]:
         # A page without the dashboard's Content-Security-Policy.
