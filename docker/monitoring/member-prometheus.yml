@@ -10,6 +10,8 @@ alerting:
         - targets: ["localhost:9093"]
 scrape_configs:
   - job_name: axolotl-node
+    scheme: https
+    tls_config: {ca_file: ca.pem}
     authorization: {credentials_file: read_token}
     static_configs:
       - targets: ["10.0.0.4:8080", "10.0.0.5:8080"]

@@ -377,8 +377,8 @@ impl NodeArgs {
         file
     }
 
-    /// Checks that a follower can tell its chain from any other, and has no setting that applies
-    /// only to peers.
+    /// Checks that a follower can tell its chain from any other, gives no party another's token,
+    /// and has no setting that applies only to peers.
     fn check_follower(&self, has_genesis: bool, faults: &mut ConfigurationFaults) {
         if !has_genesis && self.pinned_genesis_hash.is_none() && self.trusted_block.is_none() {
             faults.conflict(
@@ -386,6 +386,10 @@ impl NodeArgs {
                 "FOLLOW needs GENESIS_HASH or TRUSTED_BLOCK, or an upstream could give this node any chain; the hash is in the output of \
                  `axolotl genesis show genesis.json`",
             );
+        }
+
+        if !self.without.has(Waiver::SeparateTokens) {
+            self.follow.check_token_goes_to_one_host(faults);
         }
 
         let peer_only_settings = [

@@ -93,7 +93,8 @@ class Member:
         (self.home / PACKAGE).symlink_to(HOME / PACKAGE)
         self.inventory.write_text((text or block("inventory")).replace("org2", self.name))
         self.list({f"m{index}": number for index, number in enumerate(machines, 1)})
-        self.set("axolotl_without", "[byzantine-model]")
+        documented = re.findall(r"axolotl_without: \[(.*?)\]", self.inventory.read_text())
+        self.set("axolotl_without", f"[{', '.join([*documented, 'byzantine-model'])}]")
         if not text:
             self.shell(block("owner key"))
 

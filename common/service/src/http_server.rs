@@ -131,12 +131,23 @@ impl HttpServer {
     ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         let acceptor = tls.clone();
         let handshake = move |stream: ClientStream| acceptor.clone().accept(stream);
-        Box::pin(async move {
-            tokio::select! {
-                () = self.serve_over(listener, handshake, routes, shutdown) => {}
-                () = tls.keep_current() => {}
-            }
-        })
+        let serving = self.serve_over(listener, handshake, routes, shutdown);
+        Box::pin(keep_current_during(tls, serving))
+    }
+
+    /// Serves like [`Self::serve_tls`], and also answers plain HTTP on the same port. This is for a
+    /// port whose probes know no CA, while its other clients send a token.
+    pub fn serve_tls_and_plain(
+        self,
+        listener: TcpListener,
+        tls: ServerTls,
+        routes: Router,
+        shutdown: CancellationToken,
+    ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        let acceptor = tls.clone();
+        let handshake = move |stream: ClientStream| acceptor.clone().accept_if_offered(stream);
+        let serving = self.serve_over(listener, handshake, routes, shutdown);
+        Box::pin(keep_current_during(tls, serving))
     }
 
     /// Serves like [`Self::serve`], over the stream that `handshake` returns for each connection.
@@ -222,6 +233,14 @@ impl HttpServer {
                 "{name}: requests did not finish in time; their connections were closed"
             );
         }
+    }
+}
+
+/// Reloads the certificate until `serving` ends.
+async fn keep_current_during(tls: ServerTls, serving: impl Future<Output = ()>) {
+    tokio::select! {
+        () = serving => {}
+        () = tls.keep_current() => {}
     }
 }
 

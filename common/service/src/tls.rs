@@ -4,8 +4,8 @@
 //! open connections are not affected. If the new certificate cannot be used, the fault is logged
 //! and the previous certificate stays in use.
 //!
-//! A client that speaks plain HTTP gets a response that says so. A client with an obsolete TLS
-//! version gets an alert, and is logged.
+//! A client that speaks plain HTTP gets a response that says so, unless the port serves both. A
+//! client with an obsolete TLS version gets an alert, and is logged.
 
 mod expiry;
 pub(crate) mod fields;
@@ -34,6 +34,7 @@ use tokio::{
     time::{sleep, timeout},
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_util::either::Either;
 use zeroize::Zeroizing;
 
 pub use self::expiry::CertificateExpiry;
@@ -297,6 +298,18 @@ impl ServerTls {
             self.log_old_version(client, error);
         }
         outcome
+    }
+
+    /// Performs the handshake if the client begins one, and otherwise returns the plain stream.
+    pub(crate) async fn accept_if_offered(
+        self,
+        stream: ClientStream,
+    ) -> io::Result<Either<TlsStream<ClientStream>, ClientStream>> {
+        if stream.first_byte().await? == HANDSHAKE_RECORD_TYPE {
+            self.accept(stream).await.map(Either::Left)
+        } else {
+            Ok(Either::Right(stream))
+        }
     }
 
     /// Logs that a client was refused for its obsolete TLS version. Such a client shows its user

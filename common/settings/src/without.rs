@@ -51,6 +51,8 @@ pub enum Waiver {
     OldHistory,
     /// This member accepts that the operator could fork the chain.
     ByzantineModel,
+    /// A follower's upstreams belong to one party, so all of them may get the same token.
+    SeparateTokens,
     /// A protective setting of an earlier start is dropped on purpose.
     Setting(&'static str),
 }
@@ -62,6 +64,7 @@ impl Waiver {
             Self::Backup,
             Self::OldHistory,
             Self::ByzantineModel,
+            Self::SeparateTokens,
         ];
         let settings = PROTECTIVE_SETTINGS.map(|(name, _)| Self::Setting(name));
         choices.into_iter().chain(settings)
@@ -74,6 +77,7 @@ impl Waiver {
             Self::Backup => "backup",
             Self::OldHistory => "old-history",
             Self::ByzantineModel => "byzantine-model",
+            Self::SeparateTokens => "separate-tokens",
             Self::Setting(name) => name,
         }
     }
@@ -104,7 +108,7 @@ impl FromStr for Waiver {
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub struct Without {
     /// Protections to do without, comma-separated: `tokens` (the chain is public), `backup`, `old-history`,
-    /// `byzantine-model`, or the name of a protective setting that the last start had.
+    /// `byzantine-model`, `separate-tokens`, or the name of a protective setting that the last start had.
     #[arg(id = "without", long = "without", env = "WITHOUT")]
     #[arg(value_name = "LIST", value_delimiter = ',')]
     waivers: Vec<Waiver>,

@@ -195,8 +195,14 @@ impl Listeners {
             Ok(())
         });
 
-        let server = server_runtime::run("http", 1, http, |listener| {
-            Ok(admin::server().serve(listener, public_routes, shutdown))
+        // Prometheus sends the read token, so it needs TLS. Probes and release 0.7 speak plain HTTP.
+        let tls = config.rpc_tls.clone();
+        let server = server_runtime::run("http", 1, http, move |listener| {
+            let server = admin::server();
+            Ok(match tls {
+                Some(tls) => server.serve_tls_and_plain(listener, tls, public_routes, shutdown),
+                None => server.serve(listener, public_routes, shutdown),
+            })
         });
         self.tasks
             .spawn(async { server.await.context("the node's HTTP server failed") });

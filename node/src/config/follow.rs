@@ -1,11 +1,12 @@
 //! The settings of a follower, and of a node that serves followers.
 
-use std::{path::PathBuf, time::Duration};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 use anyhow::Context;
 use axolotl_common::tokens::ca_hash_in;
 use axolotl_gateway::{HistoryUrl, MAX_RECEIPT_DELAY};
 use axolotl_service::{
+    basic_auth,
     http_client::TlsTrust,
     outbound::{ProxySettings, ProxyUrl},
     rpc_access::TokenFile,
@@ -30,7 +31,8 @@ pub(super) struct FollowArgs {
     #[arg(long = "follow", env = "FOLLOW", value_name = "URL", value_delimiter = ',', value_parser = upstream_url)]
     #[arg(id = "follow", add = SecretMark, add = ManagedNodeMark::PerNode)]
     upstream_urls: Vec<RedactedUrl>,
-    /// File with the JSON-RPC token of the upstreams; `NAME:SECRET@` in a URL outranks it. Reloaded without a restart.
+    /// File with the JSON-RPC token of the upstreams without `NAME:SECRET@` in their URL. They must be on one host, unless
+    /// WITHOUT has `separate-tokens`. Reloaded without a restart.
     #[arg(long = "follow-token-file", env = "FOLLOW_TOKEN_FILE", add = InputFileMark::File, add = SecurityMark, add = ManagedNodeMark::PerNode)]
     #[arg(id = "follow_token_file", value_name = "FOLLOW_TOKEN_FILE")]
     upstream_token_file: Option<PathBuf>,
@@ -106,6 +108,29 @@ pub struct FollowSettings {
 impl FollowArgs {
     pub(super) fn is_follower(&self) -> bool {
         !self.upstream_urls.is_empty()
+    }
+
+    /// Checks that the token file is for one host. A follower cannot tell from their names whether
+    /// two hosts belong to one organisation, and each could use the token at the other.
+    pub(super) fn check_token_goes_to_one_host(&self, faults: &mut ConfigurationFaults) {
+        if self.upstream_token_file.is_none() {
+            return;
+        }
+
+        let hosts: BTreeSet<&str> = self
+            .upstream_urls
+            .iter()
+            .map(RedactedUrl::reveal_parts)
+            .filter(|url| basic_auth::split(url.as_str()).1.is_none())
+            .filter_map(|url| url.host_str())
+            .collect();
+        if hosts.len() > 1 {
+            faults.add(format!(
+                "FOLLOW_TOKEN_FILE would go to several hosts ({}); give each URL its own token, as in https://NAME:SECRET@HOST, \
+                 or set WITHOUT=separate-tokens if all belong to one organisation",
+                Vec::from_iter(hosts).join(", ")
+            ));
+        }
     }
 
     /// Returns the settings of a follower; `None` for any other node.

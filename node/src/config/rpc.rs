@@ -68,7 +68,7 @@ pub(super) struct RpcArgs {
     #[arg(long = "rpc-methods", env = "RPC_METHODS", default_value = "*", add = SecurityMark)]
     #[arg(id = "rpc_methods", value_name = "RPC_METHODS")]
     allowed_rpc_methods: AllowedMethods,
-    /// TLS certificate file (PEM, followed by any intermediates); enables HTTPS for JSON-RPC. Reloaded without a
+    /// TLS certificate file (PEM, followed by any intermediates); enables HTTPS for JSON-RPC and metrics. Reloaded without a
     /// restart.
     #[arg(long, env = "TLS_CERT_FILE")]
     #[arg(add = InputFileMark::Reloaded, add = SecurityMark, add = ManagedNodeMark::OnRequest)]

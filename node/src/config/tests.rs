@@ -208,3 +208,32 @@ fn a_development_chain_defaults_to_longer_state_history_and_an_address_index() {
     let explicit = ["--state-history=30m", "--address-index=false"];
     assert_eq!(kept(&explicit, true), (minutes(30), false));
 }
+
+#[test]
+fn a_followers_token_file_goes_to_one_host_unless_separate_tokens_are_waived() {
+    let mut token = tempfile::NamedTempFile::new().unwrap();
+    std::io::Write::write_all(&mut token, b"0123456789abcdef0123456789abcdef").unwrap();
+    let token_file = format!("--follow-token-file={}", token.path().display());
+    let genesis_hash = format!("--genesis-hash=0x{}", "ab".repeat(32));
+    let follow = |upstreams: &str, flags: &[&str]| {
+        let required = ["--follow", upstreams, genesis_hash.as_str()];
+        read(&[required.as_slice(), flags].concat()).map(drop)
+    };
+
+    let two_hosts = "https://acme.example/key123,https://birch.example";
+    let error = follow(two_hosts, &[&token_file]).unwrap_err();
+    assert_eq!(error.lines.len(), 1, "{error}");
+    for part in ["(acme.example, birch.example)", "WITHOUT=separate-tokens"] {
+        assert!(error.lines[0].contains(part), "{error}");
+    }
+    follow(two_hosts, &[&token_file, "--without=tokens"]).unwrap_err();
+
+    follow(two_hosts, &[]).unwrap();
+    follow(two_hosts, &[&token_file, "--without=separate-tokens"]).unwrap();
+    for upstreams in [
+        "https://acme.example:8545,https://acme.example:8546",
+        "https://acme.example,https://me:secret@birch.example",
+    ] {
+        follow(upstreams, &[&token_file]).unwrap();
+    }
+}

@@ -8,7 +8,7 @@ use rustls::{CertificateError, ClientConfig, RootCertStore, pki_types::ServerNam
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
+    net::{TcpListener, TcpStream},
     task::JoinHandle,
 };
 use tokio_rustls::{TlsConnector, client};
@@ -84,6 +84,15 @@ pub(crate) struct Running {
 
 impl Running {
     pub(crate) fn start(authority: &Authority, name: &str, last_year: i32) -> Self {
+        Self::start_with(authority, name, last_year, HttpServer::serve_tls)
+    }
+
+    fn start_with<F: Future<Output = ()> + Send + 'static>(
+        authority: &Authority,
+        name: &str,
+        last_year: i32,
+        serve: impl FnOnce(HttpServer, TcpListener, ServerTls, Router, CancellationToken) -> F,
+    ) -> Self {
         let directory = tempfile::tempdir().unwrap();
         authority.issue(directory.path(), name, last_year);
         let tls = files(directory.path()).unwrap();
@@ -96,7 +105,13 @@ impl Running {
             write_timeout: DEADLINE,
         };
         let routes = Router::new().route("/", get(async || "answer"));
-        let serving = server.serve_tls(listener, tls.clone(), routes, CancellationToken::new());
+        let serving = serve(
+            server,
+            listener,
+            tls.clone(),
+            routes,
+            CancellationToken::new(),
+        );
         let task = tokio::spawn(serving);
         Self {
             directory,
@@ -169,6 +184,18 @@ async fn a_certificate_is_renewed_while_a_connection_stays_open() {
     assert!(matches!(fault, CertificateFault::NoKey { .. }), "{fault}");
     let again = authority.connect(running.address).await.unwrap();
     assert_eq!(shown(&again), shown(&new));
+}
+
+#[tokio::test]
+async fn one_port_can_answer_both_tls_and_plain_http() {
+    let authority = Authority::new();
+    let running = Running::start_with(&authority, NAME, 4000, HttpServer::serve_tls_and_plain);
+
+    let mut encrypted = authority.connect(running.address).await.unwrap();
+    assert!(ask(&mut encrypted).await.starts_with("HTTP/1.1 200"));
+
+    let mut plain = TcpStream::connect(running.address).await.unwrap();
+    assert!(ask(&mut plain).await.starts_with("HTTP/1.1 200"));
 }
 
 #[test]

@@ -39,7 +39,7 @@ with() { token=$1; shift; get --header "Authorization: Bearer $(cat $etc/site/$t
 call='{"jsonrpc":"2.0","id":1,"method":"eth_chainId"}'
 try admin with admin_token https://$at:9443/backup/sources
 try status with read_token https://$at:9443/status
-try metrics with read_token http://$at:8080/metrics
+try metrics with read_token https://$at:8080/metrics
 try gateway with rpc_token --json $call https://$at:8545
 try node with node_token --json $call https://$at:8546
 for service in gateway node registry etcd; do
