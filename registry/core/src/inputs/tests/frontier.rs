@@ -34,7 +34,7 @@ fn signed(node: u8, counter: u64) -> VerifiedCaller {
 }
 
 /// Returns a site in epoch 1, in which node5 has the seat of node4, and node4 is switched off.
-fn after_a_replacement(disk: &mut Disk) -> Site<'_> {
+pub(super) fn after_a_replacement(disk: &mut Disk) -> Site<'_> {
     let mut site = Site::start(disk, ClusterRules::for_validators(4), &[1, 2, 3, 4, 5]);
     let members = [1, 2, 3, 5].map(node).to_vec();
     site.input(|core, at| {

@@ -8,6 +8,7 @@ use serde_json::json;
 
 use super::{
     cluster::disk,
+    frontier::after_a_replacement,
     hand_started::{Site, label},
     owners::{founders, owned_settings},
     *,
@@ -87,6 +88,22 @@ fn an_old_validator_is_answered_and_fails_the_check_until_it_is_upgraded() {
     site.register(4, 4, 4, 3).unwrap();
     site.pass(5);
     assert_eq!(condition(&mut site, "release_too_old"), None);
+}
+
+/// On a reverted disk it still takes itself for a validator, and only an answer tells it otherwise.
+#[test]
+fn an_old_former_validator_is_answered_and_reported() {
+    let mut disk = disk();
+    let mut site = after_a_replacement(&mut disk);
+    stop(&mut site, 4);
+    let membership = &site.core().state().membership;
+    assert!(!membership.has_or_gets_seat(&key(4).public()));
+
+    start_0_6(&mut site, 4, 2).unwrap();
+    site.pass(5);
+
+    let raised = condition(&mut site, "release_too_old").unwrap();
+    assert_eq!(raised.data, Some(json!({ "nodes": ["node4"] })));
 }
 
 #[test]
