@@ -25,7 +25,7 @@ pub fn axolotl() -> anyhow::Result<PathBuf> {
 }
 
 /// Returns the program that `TESTED_PROGRAM` names, such as an earlier release.
-fn other() -> Option<PathBuf> {
+pub fn other() -> Option<PathBuf> {
     std::env::var_os("TESTED_PROGRAM").map(PathBuf::from)
 }
 

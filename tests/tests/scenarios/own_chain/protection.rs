@@ -2,7 +2,7 @@
 
 use anyhow::{Context, ensure};
 use axolotl_common::registry_api::StatusResponse;
-use axolotl_tests::{cluster::START, settings::Secrets, wait};
+use axolotl_tests::{cluster::START, dice::Dice, settings::Secrets, wait};
 use serde_json::Value;
 
 use super::Machine;
@@ -51,6 +51,59 @@ async fn up_refuses_to_drop_a_protective_setting_until_it_is_waived() -> anyhow:
     machine.type_in("down").await?;
     machine.type_in("up --detach").await?;
     machine.type_in("down").await.map(drop)
+}
+
+/// Each start gives, waives or forgets each setting, as a seed draws it.
+#[tokio::test(flavor = "multi_thread")]
+async fn drawn_starts_are_refused_exactly_if_they_forget_a_protection() -> anyhow::Result<()> {
+    let mut dice = Dice::new("protection");
+    let mut machine = Machine::prepare()?;
+    let secrets = Secrets::write(machine.cluster.home())?;
+    let settings: [(String, String); 3] = [
+        ("RPC_CORS".into(), "https://app.example".into()),
+        ("RPC_TOKEN_FILE".into(), secrets.path("token")),
+        ("STATE_HISTORY".into(), "all".into()),
+    ];
+    machine.type_in(TEMPLATE).await?;
+    machine.variables = settings.to_vec();
+    machine.type_in(CREATE).await?;
+    machine.type_in("down").await?;
+
+    let mut last_start = settings.to_vec();
+    for _ in 0..6 {
+        let mut line = "up --detach".to_owned();
+        let mut waived = Vec::new();
+        let mut lost = Vec::new();
+        machine.variables.clear();
+        for setting in &settings {
+            match dice.below(3) {
+                0 => machine.variables.push(setting.clone()),
+                1 => waived.push(setting.0.as_str()),
+                _ if last_start.contains(setting) => lost.push(setting.0.as_str()),
+                _ => {}
+            }
+        }
+        if !waived.is_empty() {
+            line = format!("{line} --without {}", waived.join(","));
+        }
+
+        if lost.is_empty() {
+            machine.type_in(&line).await?;
+            last_start.clone_from(&machine.variables);
+        } else {
+            let reason = format!("had {}, and this one does not", lost.join(", "));
+            machine.refuses(&line, &reason).await?;
+        }
+        if dice.one_in(2) {
+            machine.refuses("down --wipe", "--yes").await?;
+        }
+        ensure!(
+            machine.left().is_empty() != lost.is_empty(),
+            "after `{line}`"
+        );
+        machine.type_in("down").await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]

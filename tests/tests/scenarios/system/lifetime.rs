@@ -17,6 +17,7 @@
 //! - after an outage or a random kill of the archiver, exactly one runs and catches up; in the end the archive verifies without
 //!   a gap;
 //! - whenever a member's own check passes, its validator votes and its spare can take over;
+//! - after each step, a proxy's client without a token is refused, and no node of a moved chain calls an unknown hash `null`;
 //! - afterwards zones are balanced, spares are back, and alerts are resolved.
 //!
 //! Machines are loopback addresses, and managed nodes are processes in one zone. Add an action in `lifetime/actions.rs`. That
@@ -26,6 +27,7 @@ mod actions;
 mod archive;
 mod checks;
 mod client;
+mod defaults;
 mod deployment;
 mod governance;
 mod green;
@@ -53,13 +55,18 @@ struct Steps {
     dice: Dice,
     /// For kills of the archiver, so that a release without one gets the same actions.
     kills: Dice,
+    /// For the calls of [`defaults`], so that they shift no action.
+    calls: Dice,
     taken: usize,
 }
 
 impl Steps {
     fn new(fixed_seed: u64) -> Self {
+        let dice = Dice::with_default("lifetime", fixed_seed);
         Self {
-            dice: Dice::with_default("lifetime", fixed_seed),
+            // The deployment draws its origin from the fork itself.
+            calls: dice.fork().split(),
+            dice,
             kills: Dice::with_default("archiver", fixed_seed),
             taken: 0,
         }
@@ -94,7 +101,8 @@ impl Steps {
         } else {
             checks::settled(site).await?;
         }
-        checks::registry_agrees(site).await
+        checks::registry_agrees(site).await?;
+        Box::pin(defaults::check(site, &mut self.calls)).await
     }
 }
 
