@@ -48,6 +48,16 @@ pub(super) struct ScrapeTarget {
 pub(super) struct TargetLabels {
     /// Label of the node.
     node: String,
+    /// `https` if the node serves its metrics over TLS. If absent, the job's scheme applies.
+    #[serde(rename = "__scheme__", skip_serializing_if = "Option::is_none")]
+    scheme: Option<String>,
+}
+
+/// Returns the scheme that keeps Prometheus' read token encrypted, if the node offers one. A node
+/// uses its JSON-RPC certificate for its metrics too, except in release 0.7.
+fn encrypted_scheme(rpc_url: &str, software_version: &str) -> Option<String> {
+    let has_certificate = rpc_url.starts_with("https://");
+    (has_certificate && !software_version.starts_with("0.7.")).then(|| "https".to_owned())
 }
 
 /// Returns the scrape target of a node, or `None` if the node should not be scraped.
@@ -67,6 +77,7 @@ fn scrape_target(node: &NodeStatus) -> Option<ScrapeTarget> {
         targets: vec![address.trim_end_matches('/').to_owned()],
         labels: TargetLabels {
             node: node.id.to_string(),
+            scheme: encrypted_scheme(&node.rpc_url, &node.software_version),
         },
     })
 }
@@ -105,6 +116,22 @@ pub(super) async fn targets(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_with_a_certificate_is_scraped_over_tls_unless_it_runs_0_7() {
+        let scheme = |rpc_url, version| {
+            let labels = TargetLabels {
+                node: "node1".to_owned(),
+                scheme: encrypted_scheme(rpc_url, version),
+            };
+            let labels = serde_json::to_value(labels).unwrap();
+            labels.get("__scheme__").cloned()
+        };
+
+        assert_eq!(scheme("https://a:8545", "0.8.0"), Some("https".into()));
+        assert_eq!(scheme("http://a:8545", "0.8.0"), None);
+        assert_eq!(scheme("https://a:8545", "0.7.0"), None);
+    }
 
     #[test]
     fn on_a_chain_with_owners_a_scrape_list_must_name_one_of_them() {

@@ -13,8 +13,8 @@ const READY_TIMEOUT: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Gives `scp` the bed's keys.
 const SCP: &str = r#"scp() { command scp -F ssh_config "$@"; }"#;
-const SEND: &str = "axolotl send --dev 0 0x000000000000000000000000000000000000dEaD 1wei \
---rpc http://127.0.0.1:8545 --rpc-token-file /etc/axolotl/rpc_token";
+const SEND: &str = "CA_FILE=/etc/axolotl/site-ca.pem axolotl send --dev 0 0x000000000000000000000000000000000000dEaD 1wei \
+--rpc https://10.0.0.3:8545 --rpc-token-file /etc/axolotl/rpc_token";
 
 /// Follows the page, sends a transfer, and replaces the machines by bare ones.
 pub(super) async fn deploy(bed: &Bed) -> anyhow::Result<()> {
