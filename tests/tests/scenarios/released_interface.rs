@@ -115,7 +115,9 @@ async fn record(cluster: &Cluster) -> anyhow::Result<()> {
     let commands = reference
         .lines()
         .filter_map(|line| line.strip_prefix("$ ")?.strip_suffix(" --help"));
-    for command in commands {
+
+    // The reference names this command, but does not show its help.
+    for command in commands.chain(["axolotl registry openapi"]) {
         add_command(&mut surface, command).await?;
     }
 
