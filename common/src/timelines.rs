@@ -4,11 +4,12 @@
 //! height can have different blocks on different timelines, but only one block within a timeline.
 
 use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
 
 use crate::{ChainRef, Epoch, EpochRecord, Hash, Height, membership::RecordKind};
 
 /// A branch of the chain that starts at the genesis, a restart or a forced recovery.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Timeline {
     /// The epoch with which the timeline begins, which is also its number.
     #[serde(rename = "epoch")]
@@ -36,7 +37,7 @@ impl Timeline {
 }
 
 /// The timelines through which a chain has gone after the original one, the oldest first.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct TimelineAncestry(pub Vec<Timeline>);
 
 impl TimelineAncestry {

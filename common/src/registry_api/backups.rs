@@ -241,7 +241,6 @@ pub struct BackupArchiveEnd {
     /// The timelines that lead to `frontier`, the oldest first. They show where the chain has left
     /// this site's branch. Ignored if the caller's token is limited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Option<Vec<Object>>)]
     pub timelines: Option<TimelineAncestry>,
     /// The validators at `frontier`.
     #[serde(rename = "validators", default, skip_serializing_if = "Vec::is_empty")]

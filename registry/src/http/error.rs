@@ -2,6 +2,7 @@
 
 use axolotl_common::{
     ProcessId,
+    owners::OwnerName,
     registry_api::{Notice, Problem, SignedStopOrNoVoteOrder, problem},
     signed_request::RequestSignatureError,
 };
@@ -151,6 +152,9 @@ pub enum RequestFault {
     /// No call has this path.
     #[error("{path:?} not found; GET /openapi.json lists the endpoints")]
     NoSuchPath { path: String },
+    /// The query names an owner that the chain does not have.
+    #[error("this chain has no owner {owner}; `axolotl status` lists the owners")]
+    NoSuchOwner { owner: OwnerName },
     /// The path has no call with this method.
     #[error("{path:?} does not support {method}")]
     Method { path: String, method: String },
@@ -226,9 +230,10 @@ impl RequestFault {
             Self::AdminToken | Self::ReadToken | Self::BeforeStart { .. } => {
                 StatusCode::UNAUTHORIZED
             }
-            Self::BadLabel { .. } | Self::NoSuchPath { .. } | Self::NoGenesis => {
-                StatusCode::NOT_FOUND
-            }
+            Self::BadLabel { .. }
+            | Self::NoSuchPath { .. }
+            | Self::NoSuchOwner { .. }
+            | Self::NoGenesis => StatusCode::NOT_FOUND,
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
         }
     }

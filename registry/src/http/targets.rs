@@ -26,13 +26,14 @@ pub(super) struct TargetsQuery {
 /// Checks that a list for this owner has the nodes of one member. Prometheus sends its read token
 /// to each target, so a list of all nodes would give one member's token to the others.
 fn check_owner(requested: Option<&OwnerName>, owners: &[&OwnerName]) -> Result<(), RequestFault> {
-    let detail = match requested {
-        None if owners.is_empty() => return Ok(()),
-        Some(owner) if owners.contains(&owner) => return Ok(()),
-        None => "this chain has owners, and other members' nodes must not get your read token; add ?owner=NAME to the URL".to_owned(),
-        Some(owner) => format!("this chain has no owner {owner}; `axolotl status` lists the owners"),
-    };
-    Err(RequestFault::BadQuery { detail })
+    match requested {
+        None if owners.is_empty() => Ok(()),
+        Some(owner) if owners.contains(&owner) => Ok(()),
+        None => Err(RequestFault::BadQuery {
+            detail: "this chain has owners, and other members' nodes must not get your read token; add ?owner=NAME to the URL".to_owned(),
+        }),
+        Some(owner) => Err(RequestFault::NoSuchOwner { owner: owner.clone() }),
+    }
 }
 
 /// One node, in the form that `http_sd_configs` reads.
@@ -85,10 +86,11 @@ fn scrape_target(node: &NodeStatus) -> Option<ScrapeTarget> {
 /// Nodes whose metrics can be read, for Prometheus' `http_sd_configs`
 #[utoipa::path(
     get, path = "/metrics/targets", tag = "probes",
-    params(("owner" = Option<String>, Query, description = "the owner whose nodes are listed; required on a chain with owners")),
+    params(("owner" = Option<OwnerName>, Query, description = "the owner whose nodes are listed; required on a chain with owners")),
     responses(
         (status = 200, body = Vec<ScrapeTarget>),
-        (status = 422, body = Problem, description = "the owner is missing or unknown"),
+        (status = 404, body = Problem, description = "the chain has no such owner"),
+        (status = 422, body = Problem, description = "the owner is missing, or is no valid name"),
         (status = 401, body = Problem, description = "a read token is needed"),
     )
 )]
@@ -140,6 +142,10 @@ mod tests {
         assert!(check_owner(None, &[]).is_ok());
         assert!(check_owner(Some(&acme), &[&acme, &birch]).is_ok());
         assert!(check_owner(None, &[&acme, &birch]).is_err());
-        assert!(check_owner(Some(&acme), &[&birch]).is_err());
+
+        let unknown = check_owner(Some(&acme), &[&birch]).unwrap_err();
+        assert_eq!(unknown, RequestFault::NoSuchOwner { owner: acme });
+        let response = axum::response::IntoResponse::into_response(ApiError::from(unknown));
+        assert_eq!(response.status().as_u16(), 404);
     }
 }

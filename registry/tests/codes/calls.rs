@@ -273,6 +273,9 @@ pub(crate) fn request_faults() -> Vec<Notice> {
             nonce: axolotl_common::ProcessId([4; 16]),
         },
         RequestFault::NoSuchPath { path: path.clone() },
+        RequestFault::NoSuchOwner {
+            owner: "acme".parse().unwrap(),
+        },
         RequestFault::Method {
             path,
             method: "GET".to_owned(),
