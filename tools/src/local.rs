@@ -272,12 +272,25 @@ impl LocalChain {
             .path("--ca", "CA_FILE")
     }
 
-    /// Returns the file with the token for the gateway's `/status`, if the gateway runs as a process
-    /// and names such a file.
+    /// Returns the file with the token for the gateway's `/status`, if the gateway names one.
     pub(crate) fn gateway_read_token_file(&self) -> Option<PathBuf> {
+        if let LocalChainDeployment::Docker(chain) = &self.deployment {
+            let container = format!("{}gateway", chain.name_prefix);
+            let variables = docker::client::variables(&container).ok()?;
+            return variables.get("READ_TOKEN_FILE").map(PathBuf::from);
+        }
+
         self.member(ProcessRole::Gateway)?
             .process_spec
             .path("--read-token-file", "READ_TOKEN_FILE")
+    }
+
+    /// Returns the file with the registry's read token, if the registry runs as a process.
+    pub(crate) fn registry_read_token_file(&self) -> Option<PathBuf> {
+        self.member(ProcessRole::Registry)?
+            .process_spec
+            .path("--read-token-file", "READ_TOKEN_FILE")
+            .or_else(|| Some(self.data_dir()?.join("read_token")))
     }
 
     /// Returns the registry's data directory, unless that is in a container.

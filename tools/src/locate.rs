@@ -313,24 +313,44 @@ pub(crate) fn rpc_trust(target: &LocatedChain, sources: &SettingSources) -> TlsT
         .map_or(TlsTrust::System, TlsTrust::with_system)
 }
 
+/// Returns whether the settings are those that the playbooks put on a machine.
+pub(crate) fn is_on_playbook_machine(sources: &SettingSources) -> bool {
+    sources
+        .config_file
+        .as_ref()
+        .is_some_and(|file| file.path.starts_with(PLAYBOOK_SITE))
+}
+
+/// Returns the user's file with the read token. On a machine of the playbooks it defaults to the
+/// one in the site directory, which the settings of 0.7 do not name.
+pub(crate) fn read_token_file(args: &ChainArgs, sources: &SettingSources) -> Option<PathBuf> {
+    let of_settings = sources
+        .get(Role::Client, "READ_TOKEN_FILE")
+        .filter(|value| !value.text.is_empty())
+        .map(|value| PathBuf::from(value.text));
+    let of_site =
+        is_on_playbook_machine(sources).then(|| PathBuf::from(PLAYBOOK_SITE).join("read_token"));
+
+    let named = args.registry.read_token_file.clone();
+    named.or(of_settings).or(of_site)
+}
+
 /// Returns the token for the `/status` of a chain's gateway, if one can be read.
 pub(crate) fn gateway_read_token(
     args: &ChainArgs,
     target: &LocatedChain,
     sources: &SettingSources,
 ) -> Option<BearerToken> {
-    let of_local_gateway = match target {
-        LocatedChain::Local(chain) => chain.gateway_read_token_file(),
+    let local_chain = match target {
+        LocatedChain::Local(chain) => Some(chain),
         LocatedChain::Url { .. } => None,
     };
-    let of_settings = sources
-        .get(Role::Client, "READ_TOKEN_FILE")
-        .map(|value| PathBuf::from(value.text));
 
     [
-        of_local_gateway,
-        args.registry.read_token_file.clone(),
-        of_settings,
+        local_chain.and_then(|chain| chain.gateway_read_token_file()),
+        read_token_file(args, sources),
+        // A gateway that was started apart from its registry holds a copy of this token.
+        local_chain.and_then(|chain| chain.registry_read_token_file()),
     ]
     .into_iter()
     .flatten()

@@ -166,6 +166,11 @@ pub struct Head {
 }
 
 impl Head {
+    /// Returns whether the validators of the next block belong to owners.
+    pub fn has_owners(&self) -> bool {
+        self.next_block_validators.ownership().is_some()
+    }
+
     /// Returns the height of the block.
     pub fn height(&self) -> Height {
         Height(self.header.number)

@@ -5,7 +5,6 @@ use std::{
     collections::BTreeMap,
     fs,
     io::{self, Read, Write},
-    os::unix::fs::OpenOptionsExt,
     path::Path,
 };
 
@@ -91,12 +90,7 @@ impl Book {
     /// Replaces the file atomically: a crash leaves either the old contents or the new ones.
     pub(crate) fn write(&self, path: &Path) -> io::Result<()> {
         let temporary = path.with_extension("new");
-        let mut file = fs::File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(&temporary)?;
+        let mut file = axolotl_files::create_private_file(&temporary)?;
         file.write_all(&serde_json::to_vec_pretty(self)?)?;
         file.sync_data()?;
         fs::rename(&temporary, path)

@@ -94,12 +94,7 @@ async fn run_until_stopped(config: &Config, shutdown: CancellationToken) -> anyh
     };
 
     let is_development = storage.chain.spec().genesis.is_development();
-    let has_owners = storage
-        .chain
-        .head()
-        .next_block_validators
-        .ownership()
-        .is_some();
+    let has_owners = storage.chain.head().has_owners();
     config.rpc_access.audience.learn_chain(is_development);
     config.rpc_access.audience.learn_owners(has_owners);
 

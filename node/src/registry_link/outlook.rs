@@ -63,11 +63,7 @@ impl RegistryStatusPoller {
     /// Returns whether the chain has owners. If it has none, the status need not be polled, because
     /// the operator of the nodes reads the registry directly.
     fn has_owners(&self) -> bool {
-        self.chain
-            .head()
-            .next_block_validators
-            .ownership()
-            .is_some()
+        self.chain.head().has_owners()
     }
 
     /// Polls the registry's status until the future is dropped.

@@ -418,12 +418,7 @@ async fn apply_updates(
             }
             PresenceUpdate::Answered(health) => {
                 // A running chain can get owners.
-                let has_owners = node
-                    .chain
-                    .head()
-                    .next_block_validators
-                    .ownership()
-                    .is_some();
+                let has_owners = node.chain.head().has_owners();
                 node.rpc_access.audience.learn_owners(has_owners);
 
                 node.branch_evidence.note_answer(&node.data_dir, &health);

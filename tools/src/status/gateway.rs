@@ -10,7 +10,8 @@ use axolotl_client::{
     http::{client_with_token, describe_error, get_local},
     registry::{RegistryClient, RegistryRefusal},
 };
-use axolotl_common::registry_api::Notice;
+use axolotl_common::registry_api::{HealthCondition, Notice};
+use axolotl_registry_core::features::health::conditions::{ChainFault, raise};
 use axolotl_service::{bearer::BearerToken, http_client::TlsTrust, url_secrets};
 use reqwest::{Client, Response, StatusCode, Url};
 use serde::{Deserialize, Serialize};
@@ -44,9 +45,9 @@ pub(crate) struct GatewayStatus {
     #[serde(rename = "detail")]
     not_ready_reason: Option<String>,
     pub(crate) warnings: Vec<Notice>,
-    /// Whether the warnings are unknown, because the gateway demands its read token.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    are_warnings_refused: bool,
+    /// Why the warnings of a reachable gateway are unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warnings_error: Option<String>,
     /// The gateway's nodes that are down or not ready.
     #[serde(skip)]
     pub(crate) unready_nodes: Vec<String>,
@@ -58,8 +59,6 @@ struct GatewaySelfStatus {
     warnings: Vec<Notice>,
     #[serde(default)]
     unready_nodes: Vec<String>,
-    #[serde(skip)]
-    is_refused: bool,
 }
 
 /// What a registry's settings say about the gateway.
@@ -195,23 +194,35 @@ impl GatewayStatus {
             ),
         };
 
-        let self_status = match state {
-            GatewayState::Unreachable => GatewaySelfStatus::default(),
-            // A proxy in front of the gateway may pass on only the probe.
-            _ => fetch_self_status(http, url).await.unwrap_or_default(),
+        let fetched = match state {
+            GatewayState::Unreachable => Ok(GatewaySelfStatus::default()),
+            _ => fetch_self_status(http, url).await,
         };
+        let warnings_error = fetched.as_ref().err().cloned();
+        let self_status = fetched.unwrap_or_default();
+
         Self {
             url: url_secrets::shown(url),
             state,
             not_ready_reason: detail,
             warnings: self_status.warnings,
-            are_warnings_refused: self_status.is_refused,
+            warnings_error,
             unready_nodes: self_status.unready_nodes,
         }
     }
 
     pub(crate) fn is_ready(&self) -> bool {
         self.state == GatewayState::Ready
+    }
+
+    /// Returns the condition of a gateway that is not ready, or whose warnings are unknown. Those
+    /// could fail a check, so no check may pass without them.
+    pub(crate) fn fault(&self) -> Option<HealthCondition> {
+        let is_faulty = !self.is_ready() || self.warnings_error.is_some();
+        is_faulty.then(|| {
+            let state = self.to_string();
+            raise(&ChainFault::Gateway { state })
+        })
     }
 }
 
@@ -220,25 +231,34 @@ impl fmt::Display for GatewayStatus {
         let detail = self.not_ready_reason.as_deref().unwrap_or_default();
         write!(f, "Gateway {}: ", self.url)?;
         match self.state {
-            GatewayState::Ready if self.are_warnings_refused => {
-                f.write_str("ready (its warnings need its read token: pass --read-token-file)")
-            }
-            GatewayState::Ready => f.write_str("ready"),
+            GatewayState::Ready => match &self.warnings_error {
+                Some(cause) => write!(f, "ready, but its warnings are unknown ({cause})"),
+                None => f.write_str("ready"),
+            },
             GatewayState::Unready => write!(f, "NOT READY ({detail})"),
             GatewayState::Unreachable => write!(f, "UNREACHABLE ({detail})"),
         }
     }
 }
 
-async fn fetch_self_status(http: &Client, url: &str) -> reqwest::Result<GatewaySelfStatus> {
-    let response = http.get(format!("{url}/status")).send().await?;
-    if response.status() == StatusCode::UNAUTHORIZED {
-        return Ok(GatewaySelfStatus {
-            is_refused: true,
-            ..GatewaySelfStatus::default()
-        });
+/// Returns a gateway's `GET /status`, or why the gateway did not give it.
+async fn fetch_self_status(http: &Client, url: &str) -> Result<GatewaySelfStatus, String> {
+    let describe = |error: reqwest::Error| describe_error(&error.without_url());
+    let request = http.get(format!("{url}/status"));
+    let response = request.send().await.map_err(describe)?;
+
+    let code = response.status();
+    if code == StatusCode::UNAUTHORIZED {
+        let remedy = "pass the gateway's READ_TOKEN_FILE with --read-token-file; without one, it answers only its own machine";
+        return Err(remedy.to_owned());
     }
-    response.json().await
+    if code.is_server_error() {
+        return Err(format!("its /status answered {code}"));
+    }
+
+    // A proxy in front of the gateway may pass on only the probe.
+    let body = response.bytes().await.map_err(describe)?;
+    Ok(serde_json::from_slice(&body).unwrap_or_default())
 }
 
 /// Returns the host of a URL, if it is a loopback address.
@@ -248,3 +268,6 @@ fn loopback_host(url: &str) -> Option<IpAddr> {
         host => host.parse().ok().filter(IpAddr::is_loopback),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -13,7 +13,7 @@ use axolotl_common::{
     health::node::NodeFault,
     registry_api::{HealthCondition, NodeSelfStatus},
 };
-use axolotl_registry_core::features::health::conditions::{ChainFault, raise};
+use axolotl_registry_core::features::health::conditions::raise;
 use serde::Serialize;
 
 pub(crate) use self::{endpoints::OwnEndpoints, render::render};
@@ -105,11 +105,7 @@ fn conditions_of_node(node: &NodeAnswer) -> Vec<HealthCondition> {
 }
 
 fn conditions_of_gateway(gateway: &GatewayStatus) -> Vec<HealthCondition> {
-    let mut found = Vec::new();
-    if !gateway.is_ready() {
-        let state = gateway.to_string();
-        found.push(raise(&ChainFault::Gateway { state }));
-    }
+    let mut found = Vec::from_iter(gateway.fault());
 
     // Report the unready nodes separately. A gateway prefers ready nodes, so the node status that
     // it passes on says nothing about them.

@@ -8,7 +8,7 @@ use axolotl_common::{
         HealthCondition, Notice, StatusCheckStrictness, StatusResponse, ZoneLossEffect,
     },
 };
-use axolotl_registry_core::features::health::conditions::{self, ChainFault, raise};
+use axolotl_registry_core::features::health::conditions::{self, raise};
 
 use super::GatewayStatus;
 
@@ -21,11 +21,7 @@ pub(super) fn faults(
     let mut raised = status.health_conditions.clone();
 
     if let Some(gateway) = gateway {
-        if !gateway.is_ready() {
-            raised.push(raise(&ChainFault::Gateway {
-                state: gateway.to_string(),
-            }));
-        }
+        raised.extend(gateway.fault());
 
         let warnings_with_policy = gateway
             .warnings

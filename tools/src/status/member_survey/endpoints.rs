@@ -2,7 +2,7 @@
 
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
-    path::{Path, PathBuf},
+    path::Path,
     time::Duration,
 };
 
@@ -21,7 +21,10 @@ use serde_json::json;
 use super::{MemberSurvey, NodeAnswer};
 use crate::{
     local::{SERVICE_DIRECTORY, home::ChainHome},
-    locate::{ChainArgs, LocatedChain, PLAYBOOK_SITE, is_flag, rpc_trust},
+    locate::{
+        ChainArgs, LocatedChain, gateway_read_token, is_flag, is_on_playbook_machine,
+        read_token_file, rpc_trust,
+    },
     status::gateway::GatewayStatus,
 };
 
@@ -53,7 +56,7 @@ impl OwnEndpoints {
             .filter(|_| sources.config_file.is_some())?;
         Some(Self {
             node_urls: Vec::from_iter(
-                is_on_member_machine(sources).then(|| local_node_url(sources)),
+                is_on_playbook_machine(sources).then(|| local_node_url(sources)),
             ),
             gateway_url: Some(gateway),
         })
@@ -141,26 +144,10 @@ impl OwnEndpoints {
     }
 }
 
-/// Returns the file with the read token. On a member's machine it defaults to the one in the site
-/// directory, which the settings of 0.7 do not name.
-fn read_token_file(chain: &ChainArgs, sources: &SettingSources) -> Option<PathBuf> {
-    let site_token = Path::new(PLAYBOOK_SITE).join("read_token");
-    let named = chain.registry.read_token_file.clone();
-    named.or(is_on_member_machine(sources).then_some(site_token))
-}
-
 /// Returns the value of a setting, or `None` if it is unset or empty.
 fn setting(sources: &SettingSources, role: Role, name: &str) -> Option<String> {
     let text = sources.get(role, name)?.text;
     (!text.is_empty()).then_some(text)
-}
-
-/// Returns whether the settings are those that the playbooks put on a member's machine.
-fn is_on_member_machine(sources: &SettingSources) -> bool {
-    sources
-        .config_file
-        .as_ref()
-        .is_some_and(|file| file.path.starts_with(PLAYBOOK_SITE))
 }
 
 /// Returns whether the user has named a registry or a local chain. A node's `REGISTRY_URL`
@@ -225,9 +212,7 @@ async fn ask_gateway(
     };
     let rpc = rpc_client(url, trust.clone(), token.read()?.as_ref(), timeout)?;
 
-    let read_token = read_token_file(chain, sources)
-        .filter(|file| file.is_file())
-        .and_then(|file| read_plain_token(&file).ok());
+    let read_token = gateway_read_token(chain, &target, sources);
 
     let (gateway, status) = tokio::join!(
         GatewayStatus::at(url, trust, read_token.as_ref(), timeout),

@@ -76,7 +76,7 @@ pub enum ChainFault {
     Equivocating(NodeFaultDetail),
     /// A replica cannot use etcd.
     StoreUnavailable { cause: String },
-    /// A command finds the gateway unready.
+    /// A command finds the gateway unready, or cannot read its warnings.
     Gateway {
         /// The gateway's state, as the command found it.
         state: String,
