@@ -65,7 +65,7 @@ pub use self::{
     resources::{FinalityLatency, NodeResourceUsage, ReadLoad},
     runtime_info::RuntimeInfo,
     samples::{ChainSeries, NodeSeries, SampleTimeRange, TimeSeriesResponse},
-    self_status::{FOLLOWER_LABEL, NodeSelfStatus},
+    self_status::{FOLLOWER_LABEL, HaltProbe, NodeSelfStatus},
     spares::{MAX_SPARES, SpareStatus},
     tokens::{MAX_TOKEN_LIFETIME_S, TokenIssued, TokenRequest, TokenStatus, TokensResponse},
     upgrades::{DEFAULT_NODE_TIMEOUT_S, UpgradePhase, UpgradeRequest, UpgradeStatus},

@@ -1,4 +1,4 @@
-//! The node's read-only HTTP API: `/livez`, `/readyz`, `/metrics` and `/status`.
+//! The node's read-only HTTP API: `/livez`, `/readyz`, `/haltz`, `/metrics` and `/status`.
 //!
 //! If `READ_TOKEN_FILE` is set, `/metrics` and `/status` require the token in that file. Otherwise
 //! they answer the node's [`Audience`]. `/docs` describes the routes.
@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 
 use axolotl_common::{
     health::Unready,
-    registry_api::{NodeSelfStatus, Notice, Problem},
+    registry_api::{HaltProbe, NodeSelfStatus, Notice, Problem},
 };
 use axolotl_service::{
     audience::{Audience, Excluded},
@@ -118,6 +118,7 @@ pub fn router(
         .route("/livez", get(livez))
         .route("/healthz", get(healthz))
         .route("/readyz", get(readyz))
+        .route("/haltz", get(haltz))
         .route("/docs", get(reference::page))
         .route("/openapi.json", get(reference::document))
         .with_state(AdminState {
@@ -213,6 +214,21 @@ async fn readyz(State(admin): State<AdminState>) -> Response {
     match admin.readiness.borrow().unready_reason() {
         None => "ok\n".into_response(),
         Some(reason) => unavailable((&reason).into()),
+    }
+}
+
+/// Whether this node gets new blocks, for registry replicas that have lost etcd
+#[utoipa::path(
+    get, path = "/haltz", tag = "probes",
+    responses(
+        (status = 200, body = HaltProbe),
+        (status = 503, body = Problem, description = "the node is starting"),
+    )
+)]
+async fn haltz(State(admin): State<AdminState>) -> Response {
+    match (admin.status)() {
+        Some(status) => Json(HaltProbe::from(&status)).into_response(),
+        None => unavailable(Notice::new("not_started", "not started")),
     }
 }
 

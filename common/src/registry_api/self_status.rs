@@ -18,6 +18,30 @@ use crate::{
 /// The label of a follower without a `NODE_ID`.
 pub const FOLLOWER_LABEL: &str = "follower";
 
+/// Answer to `GET /haltz` on a node's own HTTP port. Anybody may read it, so it shows nothing of a
+/// chain that makes blocks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct HaltProbe {
+    /// libp2p peer id.
+    pub peer_id: String,
+    /// Whether the node has caught up, and reaches a quorum.
+    #[serde(rename = "ready")]
+    pub is_ready: bool,
+    /// Present while this node gets no new blocks.
+    #[serde(rename = "halted", default, skip_serializing_if = "Option::is_none")]
+    pub chain_halt: Option<ChainHalt>,
+}
+
+impl From<&NodeSelfStatus> for HaltProbe {
+    fn from(status: &NodeSelfStatus) -> Self {
+        Self {
+            peer_id: status.peer_id.clone(),
+            is_ready: status.is_ready_for_transactions,
+            chain_halt: status.chain_halt.as_deref().cloned(),
+        }
+    }
+}
+
 /// Answer to `GET /status` on a node's own HTTP port.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct NodeSelfStatus {

@@ -19,6 +19,7 @@ use utoipa::{OpenApi, openapi::OpenApi as Document};
         super::livez,
         super::healthz,
         super::readyz,
+        super::haltz,
         super::metrics_text,
         super::node_status
     )

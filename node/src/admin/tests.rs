@@ -46,7 +46,7 @@ async fn the_api_reference_lists_every_route() {
     let page = get("/docs").await.text().await.unwrap();
     let document: serde_json::Value = get("/openapi.json").await.json().await.unwrap();
     let calls = document["paths"].as_object().unwrap();
-    assert_eq!(calls.len(), 5, "{document}");
+    assert_eq!(calls.len(), 6, "{document}");
     for path in calls.keys() {
         assert!(page.contains(&format!("GET {path}<")), "{path}: {page}");
         assert_ne!(get(path).await.status(), StatusCode::NOT_FOUND, "{path}");

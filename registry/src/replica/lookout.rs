@@ -1,19 +1,22 @@
 //! Detects a halt of the chain while no replica is active, by asking the nodes directly.
 //!
 //! The two often coincide, because machines whose loss costs etcd its quorum often run validators.
+//!
+//! Nodes serve their status without TLS, so the read token goes only to those on this machine. The
+//! others are judged by their open `/haltz`, which shows a halt but not its cause.
 
 use std::{path::PathBuf, time::Duration};
 
 use axolotl_common::{
     NodeId, Zone,
-    registry_api::{ChainHalt, NodeSelfStatus, NodeStatus, Notice, Role, StatusResponse},
+    registry_api::{ChainHalt, HaltProbe, NodeSelfStatus, Notice, Role, StatusResponse},
 };
 use axolotl_registry_core::types::remedy::HaltRemedy;
 use axolotl_service::{
     http_client::{is_loopback, read_body},
     rpc_access::TokenFile,
 };
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use reqwest::Url;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
@@ -44,28 +47,15 @@ struct KnownNode {
     url: String,
     zone: Option<Zone>,
     is_validator: bool,
-    #[serde(default)]
-    may_get_token_remotely: bool,
-}
-
-/// Returns whether the read token may be sent to a node on another machine, although nodes serve
-/// their status without TLS.
-///
-/// A node that the registry started has the token from it. One with plain JSON-RPC already gets its
-/// other token unencrypted. With owners, any node may be another member's.
-fn may_get_token_remotely(node: &NodeStatus, has_owners: bool) -> bool {
-    !has_owners && (node.runtime.is_some() || node.rpc_url.starts_with("http://"))
 }
 
 impl KnownNodes {
     fn of(status: StatusResponse) -> Self {
-        let has_owners = !status.owners.is_empty();
         let trusted_nodes = status
             .nodes
             .into_values()
             .filter(|node| node.is_approved_for_seat || node.role == Role::Validator);
         let nodes = trusted_nodes.map(|node| KnownNode {
-            may_get_token_remotely: may_get_token_remotely(&node, has_owners),
             label: node.id,
             peer_id: node.peer_id,
             url: node.http_url,
@@ -76,6 +66,53 @@ impl KnownNodes {
             quorum: status.quorum,
             nodes: nodes.collect(),
         }
+    }
+
+    /// Updates `halt` from the nodes' statuses, and from the probes of nodes that gave no status.
+    fn update_halt(
+        &self,
+        halt: &mut Option<ChainHalt>,
+        statuses: &[NodeSelfStatus],
+        probes: &[HaltProbe],
+        own_url: &Url,
+    ) {
+        // A node that is cut off reports a halt too, and probes have no height to expose that. A
+        // ready node reaches a quorum, so the ready ones overrule it.
+        let is_ready_node_stalled = statuses
+            .iter()
+            .map(HaltProbe::from)
+            .chain(probes.iter().cloned())
+            .any(|node| node.is_ready && node.chain_halt.is_some());
+        if probes.iter().any(|probe| probe.is_ready) && !is_ready_node_stalled {
+            *halt = None;
+            return;
+        }
+
+        let reporter = statuses
+            .iter()
+            .max_by_key(|status| (status.epoch, status.height, status.chain_halt.is_some()));
+        if let Some(reporter) = reporter
+            && let Some(reported_halt) = reporter.chain_halt.as_deref()
+        {
+            *halt = Some(ChainHalt {
+                advice: Some(Notice::from(&self.remedy(reporter, own_url))),
+                ..*reported_halt
+            });
+            return;
+        }
+
+        // A node that has just restarted has not noticed the halt yet, so only a higher block
+        // clears the halt.
+        let probed_halt = probes
+            .iter()
+            .filter_map(|probe| probe.chain_halt.clone())
+            .max_by_key(|probed| probed.last_block_height);
+        let is_overtaken = |halt: &ChainHalt| {
+            reporter.is_some_and(|reporter| reporter.height > halt.last_block_height)
+        };
+        *halt = probed_halt
+            .filter(|probed| !is_overtaken(probed))
+            .or(halt.take().filter(|known| !is_overtaken(known)));
     }
 
     /// Returns the remedy for a halt, judged by the peers that the node `reporter` can reach.
@@ -155,7 +192,9 @@ impl HaltLookout {
             };
 
             if Instant::now() >= next_refresh_at
-                && let Some(status) = self.fetch_status::<StatusResponse>(&active_url, true).await
+                && let Some(status) = self
+                    .fetch::<StatusResponse>(&active_url, "status", true)
+                    .await
             {
                 next_refresh_at = Instant::now() + REFRESH_INTERVAL;
 
@@ -181,46 +220,49 @@ impl HaltLookout {
         }
     }
 
-    /// Polls all nodes, and updates the halt from the node that is furthest ahead.
+    /// Polls all nodes, and updates the halt from their answers.
     async fn ask_nodes(&self, known_nodes: &KnownNodes) {
         let answers = join_all(known_nodes.nodes.iter().map(|node| self.ask_node(node))).await;
-        let furthest_ahead = answers
-            .into_iter()
-            .flatten()
-            .max_by_key(|status| (status.epoch, status.height, status.chain_halt.is_some()));
-        let Some(reporter) = furthest_ahead else {
-            return;
-        };
+
+        let (mut statuses, mut probes) = (Vec::new(), Vec::new());
+        for (status, probe) in answers.into_iter().flatten() {
+            match status {
+                Some(status) => statuses.push(status),
+                None => probes.extend(probe),
+            }
+        }
 
         self.detected_chain_halt
-            .send_modify(|halt| match reporter.chain_halt.clone() {
-                Some(reported_halt) => {
-                    *halt = Some(ChainHalt {
-                        advice: Some(Notice::from(&known_nodes.remedy(&reporter, &self.own_url))),
-                        ..*reported_halt
-                    });
-                }
-                // A node that has just restarted has not noticed the halt yet, so only a higher
-                // block clears the halt.
-                None => drop(halt.take_if(|halt| reporter.height > halt.last_block_height)),
-            });
+            .send_modify(|halt| known_nodes.update_halt(halt, &statuses, &probes, &self.own_url));
     }
 
-    /// Returns a node's status, or `None` if there is no answer or another node answers at its URL.
-    async fn ask_node(&self, node: &KnownNode) -> Option<NodeSelfStatus> {
+    /// Returns a node's status and probe. Each is `None` if there is no answer, or another node
+    /// answers at the URL.
+    async fn ask_node(
+        &self,
+        node: &KnownNode,
+    ) -> Option<(Option<NodeSelfStatus>, Option<HaltProbe>)> {
         let url = Url::parse(&node.url).ok()?;
-
         let is_local = url.host() == self.own_url.host() || is_loopback(&node.url);
-        let with_token = is_local || node.may_get_token_remotely;
-        let status: NodeSelfStatus = self.fetch_status(&url, with_token).await?;
-        (status.peer_id == node.peer_id).then_some(status)
+
+        let (status, probe) = join(
+            self.fetch::<NodeSelfStatus>(&url, "status", is_local),
+            self.fetch::<HaltProbe>(&url, "haltz", false),
+        )
+        .await;
+        Some((
+            status.filter(|status| status.peer_id == node.peer_id),
+            probe.filter(|probe| probe.peer_id == node.peer_id),
+        ))
     }
 
-    async fn fetch_status<T: DeserializeOwned>(&self, server: &Url, with_token: bool) -> Option<T> {
-        let mut request = self
-            .http
-            .get(server.join("status").ok()?)
-            .timeout(CALL_TIMEOUT);
+    async fn fetch<T: DeserializeOwned>(
+        &self,
+        server: &Url,
+        path: &str,
+        with_token: bool,
+    ) -> Option<T> {
+        let mut request = self.http.get(server.join(path).ok()?).timeout(CALL_TIMEOUT);
         if let Some(token) = self
             .read_token
             .as_ref()

@@ -102,6 +102,7 @@ const REGISTRY_ROUTES: &[(&str, &[Credential])] = &[
 
 const NODE_ADMIN_ROUTES: &[(&str, &[Credential])] = &[
     ("GET /docs", EVERYBODY),
+    ("GET /haltz", EVERYBODY),
     ("GET /healthz", EVERYBODY),
     ("GET /livez", EVERYBODY),
     ("GET /openapi.json", EVERYBODY),

@@ -18,6 +18,7 @@ const OPEN_ROUTES: &[&str] = &[
     "GET /currentz",
     "GET /dashboard/settings.json",
     "GET /docs",
+    "GET /haltz",
     "GET /healthz",
     "GET /liveness",
     "GET /livez",
