@@ -1,5 +1,8 @@
 //! Identifies the chain in the volumes of a Compose project.
 
+use std::path::Path;
+
+use axolotl_common::genesis::GenesisDocument;
 use axolotl_files::read_if_exists;
 use axolotl_genesis::read_served;
 use axolotl_storage::data_dir::MAX_GENESIS_BYTES;
@@ -7,8 +10,9 @@ use axolotl_storage::data_dir::MAX_GENESIS_BYTES;
 use super::{project::LockedComposeProject, volume_access::VolumeAccess};
 use crate::{local::docker::running, up::existing::ExistingChain};
 
-/// A node's copy of the genesis, in its volume.
-const GENESIS: &str = "genesis.json";
+/// The files in a node's volume that identify its chain. A node that has joined by state sync may
+/// have only the summary.
+const GENESIS_FILES: [&str; 2] = ["genesis.json", "genesis.summary.json"];
 
 /// Returns the project's real chain, if it has one.
 pub(super) async fn real_chain(
@@ -62,18 +66,28 @@ fn hold_development_chain(access: &VolumeAccess, volumes: &[String]) -> anyhow::
     let mut has_genesis = false;
 
     for volume in volumes {
-        let copy = scratch.path().join(volume);
-        // A node that has not joined a chain has no genesis.
-        if access.copy_path_out(volume, GENESIS, &copy).is_err() {
-            continue;
+        match genesis_of(access, volume, &scratch.path().join(volume)) {
+            // A node that has not joined a chain has no genesis.
+            Ok(None) => {}
+            Ok(Some(genesis)) if genesis.is_development() => has_genesis = true,
+            // A volume that cannot be read may hold a real chain.
+            Ok(Some(_)) | Err(_) => return Ok(false),
         }
-
-        let text = read_if_exists(&copy.join(GENESIS), MAX_GENESIS_BYTES);
-        let genesis = text.ok().flatten().and_then(|text| read_served(&text).ok());
-        if !genesis.is_some_and(|genesis| genesis.is_development()) {
-            return Ok(false);
-        }
-        has_genesis = true;
     }
     Ok(has_genesis)
+}
+
+/// Returns the genesis in a node's volume, which it copies to the directory `copy`.
+fn genesis_of(
+    access: &VolumeAccess,
+    volume: &str,
+    copy: &Path,
+) -> anyhow::Result<Option<GenesisDocument>> {
+    for name in GENESIS_FILES {
+        if access.copy_out_if_exists(volume, name, copy)? {
+            let text = read_if_exists(&copy.join(name), MAX_GENESIS_BYTES)?;
+            return read_served(&text.unwrap_or_default()).map(Some);
+        }
+    }
+    Ok(None)
 }

@@ -114,13 +114,20 @@ impl VolumeAccess {
         self.copy_path_out(volume, ".", directory)
     }
 
-    /// Adds one path of a volume to a directory. Fails if the volume lacks the path.
-    pub(super) fn copy_path_out(
+    /// Adds one path of a volume to a directory. Returns whether the volume has the path.
+    pub(super) fn copy_out_if_exists(
         &self,
         volume: &str,
         path: &str,
         directory: &Path,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<bool> {
+        match self.copy_path_out(volume, path, directory) {
+            Err(error) if is_missing_path(&error) => Ok(false),
+            copied => copied.map(|()| true),
+        }
+    }
+
+    fn copy_path_out(&self, volume: &str, path: &str, directory: &Path) -> anyhow::Result<()> {
         create_private_dir(directory)?;
         let container = self.create(volume, &[], &[])?;
 
@@ -142,5 +149,35 @@ impl VolumeAccess {
             .and_then(|_| docker(&["start", "--attach", container.0]))
             .map(drop)
             .with_context(|| format!("copying {} to the volume {volume}", directory.display()))
+    }
+}
+
+/// Returns whether `docker cp` failed because the container lacks the path. Docker's exit code is
+/// the same for every failure, so only its message tells.
+fn is_missing_path(error: &anyhow::Error) -> bool {
+    const MESSAGES: [&str; 2] = ["Could not find the file /data/", "No such container:path"];
+    let cause = error.root_cause().to_string();
+    MESSAGES.iter().any(|message| cause.contains(message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_missing_path_counts_as_an_absent_file() {
+        for (message, is_missing) in [
+            (
+                "Could not find the file /data/genesis.json in container c",
+                true,
+            ),
+            ("Error: No such container:path: c:/data/genesis.json", true),
+            ("No such container: c", false),
+            ("write /tmp/genesis.json: no space left on device", false),
+            ("Cannot connect to the Docker daemon", false),
+        ] {
+            let error = anyhow::anyhow!("docker failed: {message}").context("copying the volume");
+            assert_eq!(is_missing_path(&error), is_missing, "{message}");
+        }
     }
 }
