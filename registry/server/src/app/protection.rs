@@ -12,11 +12,6 @@ use crate::config::Config;
 /// setting stays in the record, so that another restart does not hide the loss.
 pub(super) fn track(config: &Config, has_chain: bool) -> anyhow::Result<Vec<String>> {
     let origin = &config.backups.settings_origin;
-    if origin.is_from_up(&config.data_dir) {
-        // `axolotl up` keeps this record itself, and refuses such a start.
-        return Ok(Vec::new());
-    }
-
     let saved = origin.read()?;
     let mut names: BTreeSet<&str> = saved
         .all()
@@ -42,6 +37,12 @@ pub(super) fn track(config: &Config, has_chain: bool) -> anyhow::Result<Vec<Stri
         remove_if_exists(&file)?;
     } else if record != previous {
         write_atomic(&file, record.as_bytes())?;
+    }
+
+    // `axolotl up` judges its own starts. The record is for a launcher that takes the chain over,
+    // as systemd does after a restore.
+    if origin.is_from_up(&config.data_dir) {
+        return Ok(Vec::new());
     }
     Ok(lost.into_iter().map(str::to_owned).collect())
 }

@@ -35,6 +35,13 @@ async fn up_refuses_to_drop_a_protective_setting_until_it_is_waived() -> anyhow:
     machine.type_in(CREATE).await?;
     machine.type_in("down").await?;
 
+    // A unit that takes the chain over reads the registry's record.
+    let record = std::fs::read_to_string(machine.home.join("registry/config.protection"))?;
+    ensure!(
+        record.lines().any(|name| name == "STATE_HISTORY"),
+        "{record}"
+    );
+
     // A refusal keeps the record, so the next start is refused too.
     machine.variables.clear();
     machine
