@@ -6,14 +6,13 @@
 use std::{
     ffi::OsStr,
     fs,
-    io::ErrorKind,
     os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
 };
 
 use anyhow::Context;
 use axolotl_client::output;
-use axolotl_files::{remove_if_exists, write_atomic};
+use axolotl_files::{read_if_exists, remove_if_exists, write_atomic};
 use axolotl_settings::{
     Launcher, Role, SettingSources, SettingsFile, SettingsPlan,
     marks::SecurityMark,
@@ -27,6 +26,8 @@ use crate::settings::{ProcessSettings, entries};
 /// The files that hold, in this order: the path of the settings file, a copy of that file, and the
 /// names of the last start's protective settings.
 pub(crate) const REMEMBERED: [&str; 3] = ["config.path", "config.copy", PROTECTION_FILE];
+/// The limit of the record of protective settings, which has a few dozen names at most.
+const MAX_PROTECTION_BYTES: u64 = 64 << 10;
 /// File with the network and ports of a chain of containers.
 pub(crate) const PORTS: &str = "ports";
 
@@ -192,10 +193,8 @@ impl SiteArgs {
 
     fn recorded_protection(&self) -> anyhow::Result<String> {
         let file = self.directory()?.join(PROTECTION_FILE);
-        match fs::read_to_string(&file) {
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(String::new()),
-            read => read.with_context(|| file.display().to_string()),
-        }
+        let names = read_if_exists(&file, MAX_PROTECTION_BYTES)?.unwrap_or_default();
+        String::from_utf8(names).with_context(|| file.display().to_string())
     }
 
     /// Returns whether `up` has started the chain here, and the last start had no security setting.
