@@ -17,13 +17,13 @@ use std::{
 };
 
 use anyhow::{Context, anyhow};
-use axolotl_client::{options::read_token, registry::RegistryClient};
+use axolotl_client::{options::read_token, output::quoted, registry::RegistryClient};
 use axolotl_service::{control_socket, http_client::TlsTrust};
 use axolotl_settings::SettingSources;
 
 use self::{
     docker::{DEFAULT_NETWORK, running::ComposeServices},
-    home::{ChainHome, quoted},
+    home::ChainHome,
     members::{ChainProcess, DEFAULT_HOST, HOME_VARIABLE, ProcessRole},
 };
 pub use self::{launch::Environment, members::gateway_at, site::SiteArgs};

@@ -29,7 +29,7 @@ use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use axolotl_client::{
     options::{self, OutputArgs},
-    output,
+    output::{self, quoted},
 };
 use axolotl_common::registry_api::MAX_SPARES;
 use axolotl_settings::value;
@@ -41,7 +41,7 @@ use self::{
 };
 use crate::{
     backup::stored::AccessArgs,
-    local::{Environment, SERVICE_DIRECTORY, SiteArgs, home::quoted},
+    local::{Environment, SERVICE_DIRECTORY, SiteArgs},
     settings::ProcessSettings,
     up::{self, RestoreStartOverrides, StartupOptions},
 };
@@ -261,7 +261,7 @@ async fn start(
     {
         output::note(&format!(
             "warning: the chain runs outside systemd. Before the units take it over, set AXOLOTL_CONFIG={} for them, or they may start it without its tokens (docs/disasters.md)",
-            output::quoted(&file.path.display().to_string())
+            quoted(&file.path.display().to_string())
         ));
     }
 

@@ -19,8 +19,7 @@ use std::{
 };
 
 use anyhow::{Context, anyhow, bail, ensure};
-pub(crate) use axolotl_client::output::quoted;
-use axolotl_client::output::{self, UsageError};
+use axolotl_client::output::{self, UsageError, quoted};
 use axolotl_common::{NodeId, genesis::GenesisDocument};
 use axolotl_files::{create_private_file, read_if_exists};
 use axolotl_genesis::read_served;

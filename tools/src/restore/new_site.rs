@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use axolotl_client::output::quoted;
 use axolotl_common::{
     Appointment, Hash, Member, NodeId, SignedRecord, key_file,
     recovery::{ChainRestartFault, check_restart},
@@ -22,7 +23,6 @@ use serde::Serialize;
 use super::trees::{copy_tree, move_entries};
 use crate::{
     backup::single::GENESIS,
-    local::home::quoted,
     snapshot::restart::{self, RestartChoices, read_json},
     up::{
         StartupOptions,

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_chain::ChainEndSummary;
-use axolotl_client::output;
+use axolotl_client::output::{self, quoted};
 use axolotl_common::{Appointment, BlockRanges, Height, PublicKey};
 use axolotl_files::{At, copy_text, create_private_dir, write_atomic};
 use axolotl_registry::signing::AuthorityKeyLocation;
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     backup::single::{CHAIN, GENESIS, REGISTRY},
-    local::{home::quoted, old_site},
+    local::old_site,
     snapshot::restart::{check_authority, read_json},
     up::{
         keys::{probe_authority_command, read_authority_key},

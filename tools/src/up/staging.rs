@@ -15,7 +15,7 @@ use std::{
 };
 
 use anyhow::{bail, ensure};
-use axolotl_client::output;
+use axolotl_client::output::{self, quoted};
 use axolotl_common::{NodeId, SignedRecord};
 use axolotl_files::{At, create_private_dir, sync_dir, write_atomic};
 use axolotl_userfile::time::format_rfc3339_millis;
@@ -24,7 +24,7 @@ use super::StartupOptions;
 use crate::{
     local::{
         SiteArgs,
-        home::{ChainHome, Description, STAGING, SUPERSEDED, WORK, quoted},
+        home::{ChainHome, Description, STAGING, SUPERSEDED, WORK},
     },
     snapshot::restart::read_json,
 };

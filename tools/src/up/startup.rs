@@ -9,7 +9,7 @@ use std::{
 
 use axolotl_client::{
     options::OutputArgs,
-    output::{self, ColourArgs},
+    output::{self, ColourArgs, quoted},
 };
 use axolotl_service::free_port;
 use axolotl_settings::{
@@ -18,7 +18,7 @@ use axolotl_settings::{
 
 use super::{UpArgs, check::TEMPLATE, template};
 use crate::{
-    local::{Environment, SiteArgs, home::quoted},
+    local::{Environment, SiteArgs},
     settings::ProcessSettings,
 };
 

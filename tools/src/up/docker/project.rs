@@ -222,7 +222,7 @@ impl ComposeRunner {
     pub(super) fn command_line(&self) -> String {
         self.base_command
             .iter()
-            .map(|argument| crate::local::home::quoted(argument))
+            .map(|argument| output::quoted(argument))
             .collect::<Vec<_>>()
             .join(" ")
     }
