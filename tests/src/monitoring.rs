@@ -64,6 +64,8 @@ struct Targets<'a> {
     alertmanager: &'a str,
     /// The same of each node, where there is no registry.
     nodes: &'a [String],
+    /// The file with the CA of the nodes that have a certificate.
+    node_ca_file: Option<&'a str>,
     /// Those that must answer at the start.
     answering: usize,
 }
@@ -146,6 +148,7 @@ impl Monitoring {
             gateway: gateway.trim_start_matches("http://"),
             alertmanager: &alertmanager,
             nodes: &[],
+            node_ca_file: None,
             answering: nodes + 2,
         };
         let mut monitoring = Self::scrape(directory, &targets).await?;
@@ -159,11 +162,24 @@ impl Monitoring {
     /// # Errors
     /// When it is not installed, or does not read everything in time.
     pub async fn of_registry(url: &str, nodes: usize) -> anyhow::Result<Self> {
+        Self::of_registry_trusting(url, nodes, None).await
+    }
+
+    /// Starts like [`Self::of_registry`], and verifies the nodes' certificates against this CA.
+    ///
+    /// # Errors
+    /// When Prometheus is not installed, or does not read everything in time.
+    pub async fn of_registry_trusting(
+        url: &str,
+        nodes: usize,
+        node_ca_file: Option<&str>,
+    ) -> anyhow::Result<Self> {
         let targets = Targets {
             registry: url.trim_start_matches("http://"),
             gateway: NOBODY,
             alertmanager: NOBODY,
             nodes: &[],
+            node_ca_file,
             answering: nodes + 1,
         };
         Self::scrape(new_home()?, &targets).await
@@ -179,6 +195,7 @@ impl Monitoring {
             gateway: NOBODY,
             alertmanager: NOBODY,
             nodes,
+            node_ca_file: None,
             answering: nodes.len(),
         };
         Self::scrape(new_home()?, &targets).await
@@ -194,6 +211,10 @@ impl Monitoring {
         let discovery = match targets.nodes {
             [] => DISCOVERY.replace("refresh_interval: 10s", "refresh_interval: 1s"),
             _ => named,
+        };
+        let discovery = match targets.node_ca_file {
+            Some(file) => format!("{discovery}    tls_config: {{ca_file: {file:?}}}\n"),
+            None => discovery,
         };
         let changes = [
             ("scrape_interval: 5s", "scrape_interval: 1s"),

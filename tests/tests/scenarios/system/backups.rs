@@ -203,14 +203,15 @@ async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -
             "NODE_ENV",
             format!("RPC_TOKEN_FILE={token},TLS_CERT_FILE={certificate},TLS_KEY_FILE={key}"),
         ),
-        ("CA_FILE", certificate),
+        ("CA_FILE", certificate.clone()),
         ("BACKUP_PASSWORD_FILE", token),
         ("BACKUP_MAX_AGE", "1h".to_owned()),
     ];
     let settings = settings.map(|(name, value)| (name.to_owned(), value));
     shell.0.start_registry_with(&settings)?;
     shell.0.wait_healthy(2, START).await?;
-    let monitoring = Monitoring::of_registry(&shell.0.registry_url(), 2).await?;
+    let monitoring =
+        Monitoring::of_registry_trusting(&shell.0.registry_url(), 2, Some(&certificate)).await?;
     monitoring.fired(&["AxolotlBackupOverdue"]).await?;
     wait::until("the first block", START, async || {
         let status = shell.status().await?;

@@ -1,6 +1,10 @@
 //! The registry is needed to join and to heal, never to order transactions.
 
-use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
+use std::{
+    fs,
+    os::unix::fs::PermissionsExt,
+    time::{Duration, SystemTime},
+};
 
 use alloy_primitives::U256;
 use anyhow::{Context, ensure};
@@ -19,7 +23,7 @@ use axolotl_tests::{
     ports::free_port,
     processes, rounds, wait,
 };
-use rcgen::{CertificateParams, date_time_ymd};
+use rcgen::CertificateParams;
 use serde_json::json;
 
 /// Timeout for blocks after any fault.
@@ -257,22 +261,23 @@ async fn fill_pool(node: &JsonRpcClient, monitoring: &Monitoring) -> anyhow::Res
     .await
 }
 
-/// An observer whose JSON-RPC has a certificate that nobody renewed.
-fn with_expired_certificate(cluster: &Cluster) -> anyhow::Result<HandNode> {
+/// Writes a self-signed certificate that expires in a day, and its key. Returns the file's path.
+fn write_expiring_certificate(cluster: &Cluster) -> anyhow::Result<String> {
     let key = rcgen::KeyPair::generate()?;
-    let mut certificate = CertificateParams::new(["localhost".to_owned()])?;
-    certificate.not_after = date_time_ymd(2020, 1, 1);
-    let certificate = certificate.self_signed(&key)?;
+    let mut certificate = CertificateParams::new(["localhost".to_owned(), "127.0.0.1".to_owned()])?;
+    certificate.not_after = (SystemTime::now() + Duration::from_hours(24)).into();
+
+    let path = cluster.home().join("tls.pem");
+    let pem = certificate.self_signed(&key)?.pem() + &key.serialize_pem();
+    fs::write(&path, pem)?;
+    Ok(path.display().to_string())
+}
+
+fn observer_with_certificate(cluster: &Cluster, file: &str) -> anyhow::Result<HandNode> {
     let mut node = cluster.hand("observer")?;
     node.env.push(("ROLE".to_owned(), "observer".to_owned()));
-    for (setting, name, text) in [
-        ("TLS_CERT_FILE", "cert.pem", certificate.pem()),
-        ("TLS_KEY_FILE", "key.pem", key.serialize_pem()),
-    ] {
-        let path = cluster.home().join(name);
-        fs::write(&path, text)?;
-        node.env
-            .push((setting.to_owned(), path.display().to_string()));
+    for setting in ["TLS_CERT_FILE", "TLS_KEY_FILE"] {
+        node.env.push((setting.to_owned(), file.to_owned()));
     }
     Ok(node)
 }
@@ -288,7 +293,9 @@ async fn faults_fire_their_alerts() -> anyhow::Result<()> {
     cluster.start_registry()?;
     cluster.wait_healthy(4, START).await?;
     cluster.wait_rpc(4, START).await?;
-    let monitoring = Monitoring::of_registry(&cluster.registry_url(), 4).await?;
+    let certificate = write_expiring_certificate(&cluster)?;
+    let monitoring =
+        Monitoring::of_registry_trusting(&cluster.registry_url(), 4, Some(&certificate)).await?;
     fill_pool(&cluster.rpc("node1")?, &monitoring).await?;
 
     // At this rate any disk is full within a day.
@@ -321,7 +328,7 @@ async fn faults_fire_their_alerts() -> anyhow::Result<()> {
     ];
     monitoring.fired(&alerts).await?;
 
-    let observer = with_expired_certificate(&cluster)?;
+    let observer = observer_with_certificate(&cluster, &certificate)?;
     cluster.start_hand(&observer)?;
     // Prometheus is sent to approved nodes only.
     wait::until("the observer to be approved", START, async || {
