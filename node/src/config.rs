@@ -196,7 +196,7 @@ pub struct NodeArgs {
     #[arg(id = "data_budget", value_name = "DATA_BUDGET")]
     data_dir_budget_bytes: Option<u64>,
     /// Retention of historical state for calls, balances and proofs: a duration such as `30m`, a number of blocks, or
-    /// `all` (archive node). The minimum is 128 blocks. If unset, `30m`, or a day on a development chain.
+    /// `all` (archive node). The minimum is 128 blocks. If unset, the node's last value; at first `30m`, or a day on a development chain.
     #[arg(long = "state-history", env = "STATE_HISTORY")]
     #[arg(id = "state_history", value_name = "STATE_HISTORY")]
     state_history_retention: Option<StateHistoryArg>,
@@ -459,9 +459,14 @@ impl Service for NodeArgs {
             self.without.has(Waiver::Tokens),
             network::is_private(sources),
         );
-        let state_history = self
-            .state_history_retention
-            .map(|StateHistoryArg(kept)| kept);
+        let state_history = match self.state_history_retention {
+            Some(StateHistoryArg(kept)) => Some(kept),
+            None if self.without.has(Waiver::Setting("STATE_HISTORY")) => None,
+            None => history::saved_state_history(&self.data_dir).unwrap_or_else(|why| {
+                faults.add(format!("{why}; set STATE_HISTORY again"));
+                None
+            }),
+        };
         let is_follower = self.follow.is_follower();
 
         // A genesis that comes from an upstream and is not pinned is proven only by the hashes of

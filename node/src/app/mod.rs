@@ -164,6 +164,10 @@ fn open_directory(config: &Config) -> anyhow::Result<DataDir> {
         &config.data_dir,
         password.as_ref().map(|password| password.as_str()),
     )?;
+    config
+        .state_history_and_indexes
+        .save_state_history(&config.data_dir)?;
+
     tracing::info!(
         peer_id = %data.key().public().peer_id(), volume = %data.volume_id(), incarnation = data.incarnation(),
         version = env!("CARGO_PKG_VERSION"), "node starting"

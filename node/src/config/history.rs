@@ -1,8 +1,9 @@
 //! How much of the chain's history a node keeps.
 
-use std::{str::FromStr, time::Duration};
+use std::{path::Path, str::FromStr, time::Duration};
 
 use axolotl_chain::{MIN_RETAINED_BLOCKS, MIN_STATE_BLOCKS, StateHistoryRetention};
+use axolotl_files::{FileError, read_if_exists, remove_if_exists, write_atomic};
 use axolotl_service::user_file;
 use axolotl_storage::block_log::BLOCK_LOG_OPTIONS;
 
@@ -13,6 +14,33 @@ const STATE_TTL: Duration = Duration::from_mins(30);
 /// Default of `STATE_HISTORY` on a development chain, where yesterday's transaction should still
 /// have a trace.
 const DEVELOPMENT_STATE_TTL: Duration = Duration::from_hours(24);
+/// The file in the data directory that holds the last `STATE_HISTORY`.
+const STATE_HISTORY_FILE: &str = "state_history";
+/// The limit of that file, which holds one number.
+const MAX_STATE_HISTORY_BYTES: u64 = 64;
+
+/// Returns the `STATE_HISTORY` of the node's last start. A start that has lost the setting must
+/// use this value, because pruned state does not come back.
+pub(super) fn saved_state_history(
+    data_dir: &Path,
+) -> Result<Option<StateHistoryRetention>, String> {
+    let file = data_dir.join(STATE_HISTORY_FILE);
+    // Opening a directory that cannot be entered fails later, with better advice.
+    if !file.exists() {
+        return Ok(None);
+    }
+
+    let bytes =
+        read_if_exists(&file, MAX_STATE_HISTORY_BYTES).map_err(|error| error.to_string())?;
+    let bytes = bytes.unwrap_or_default();
+    match String::from_utf8_lossy(&bytes)
+        .trim()
+        .parse::<StateHistoryArg>()
+    {
+        Ok(StateHistoryArg(kept)) => Ok(Some(kept)),
+        Err(why) => Err(format!("{}: {why}", file.display())),
+    }
+}
 
 /// What a node keeps for clients' lookups. The defaults of unset fields depend on the genesis,
 /// which is read after the settings.
@@ -32,6 +60,23 @@ impl LookupSettings {
         };
         self.state_history
             .unwrap_or(StateHistoryRetention::Time(default))
+    }
+
+    /// Saves `STATE_HISTORY` for [`saved_state_history`]. The caller must have locked the directory.
+    pub(crate) fn save_state_history(self, data_dir: &Path) -> Result<(), FileError> {
+        // A node must start on a full disk, so write only a change.
+        if saved_state_history(data_dir) == Ok(self.state_history) {
+            return Ok(());
+        }
+
+        let file = data_dir.join(STATE_HISTORY_FILE);
+        let text = match self.state_history {
+            None => return remove_if_exists(&file).map(drop),
+            Some(StateHistoryRetention::All) => "all".to_owned(),
+            Some(StateHistoryRetention::Blocks(blocks)) => blocks.to_string(),
+            Some(StateHistoryRetention::Time(time)) => format!("{}s", time.as_secs()),
+        };
+        write_atomic(&file, text.as_bytes())
     }
 
     /// Returns whether every state is kept.

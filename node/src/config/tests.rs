@@ -192,6 +192,30 @@ fn all_blocks_are_retained_unless_a_setting_limits_them() {
 }
 
 #[test]
+fn a_node_keeps_its_state_history_until_it_is_changed_or_waived() {
+    let directory = tempfile::tempdir().unwrap();
+    let data_dir = format!("--data-dir={}", directory.path().display());
+    let start = |flags: &[&str]| {
+        let common = ["--registry-url=http://registry:9090", data_dir.as_str()];
+        let line: Vec<&str> = common.into_iter().chain(flags.iter().copied()).collect();
+        let lookups = read(&line).unwrap().state_history_and_indexes;
+        lookups.save_state_history(directory.path()).unwrap();
+        lookups.state_history(false)
+    };
+    let minutes = |count: u64| StateHistoryRetention::Time(Duration::from_mins(count));
+
+    for (flag, kept) in [
+        ("--state-history=all", StateHistoryRetention::All),
+        ("--state-history=5000", StateHistoryRetention::Blocks(5000)),
+        ("--state-history=2h", minutes(120)),
+        ("--without=state_history", minutes(30)),
+    ] {
+        assert_eq!(start(&[flag]), kept, "{flag}");
+        assert_eq!(start(&[]), kept, "the start after {flag}");
+    }
+}
+
+#[test]
 fn a_development_chain_defaults_to_longer_state_history_and_an_address_index() {
     let kept = |flags: &[&str], is_development| {
         let line = [&["--registry-url=http://registry:9090"], flags].concat();
