@@ -2,7 +2,7 @@
 //!
 //! The two often coincide, because machines whose loss costs etcd its quorum often run validators.
 //!
-//! Nodes serve their status without TLS, so the read token goes only to those on this machine. The
+//! The lookout calls nodes without TLS, so the read token goes only to those on this machine. The
 //! others are judged by their open `/haltz`, which shows a halt but not its cause.
 
 use std::{path::PathBuf, time::Duration};
