@@ -140,14 +140,6 @@ class Rotation(SiteCase):
                     self.assertRegex(site.valid_tokens("rpc_token"), r"^shop \w{64} eth_call\nshop 1{16} eth_call\n$")
             self.assertRegex(site.valid_tokens("rpc_token"), r"^# clients\s+shop \w{64} eth_call  # until May\s+$")
 
-    def test_a_token_that_is_appended_in_another_encoding_is_refused(self):
-        site = self.new_site()
-        for first, second in (("utf-16", "utf-8"), ("utf-8", "utf-16"), ("utf-8", "utf-16-le")):
-            for line in ("mill secret\n", "mill secret\r\n"):
-                (site.path / "rpc_token").write_bytes(NAMED.encode(first) + line.encode(second))
-                with self.assertRaisesRegex(SiteError, "rpc_token .* Save it as UTF-8"):
-                    site.text("rpc_token")
-
     def test_another_backup_url_is_taken_as_it_is(self):
         site = self.new_site()
         list(rotate(site))

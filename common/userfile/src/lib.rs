@@ -56,12 +56,9 @@ pub fn read_up_to(path: &Path, max_bytes: u64) -> io::Result<String> {
 ///
 /// # Errors
 /// As [`read`].
-pub fn read_from(mut source: impl Read, max_bytes: u64) -> io::Result<String> {
-    let mut mark = Vec::new();
-    source.by_ref().take(2).read_to_end(&mut mark)?;
-
+pub fn read_from(source: impl Read, max_bytes: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
-    let mut source = decoded(mark.as_slice().chain(source)).take(max_bytes.saturating_add(1));
+    let mut source = decoded(source).take(max_bytes.saturating_add(1));
     if source.read_to_end(&mut bytes)? as u64 > max_bytes {
         return Err(too_large(max_bytes));
     }
@@ -74,45 +71,11 @@ pub fn read_from(mut source: impl Read, max_bytes: u64) -> io::Result<String> {
         return Err(not_utf_8(before.as_bytes()));
     }
 
-    match mark.as_slice() {
-        [0xff, 0xfe] => refuse_appended_utf_8(&text, u16::to_le_bytes)?,
-        [0xfe, 0xff] => refuse_appended_utf_8(&text, u16::to_be_bytes)?,
-        _ => {}
-    }
-
     Ok(if text.contains('\r') {
         text.replace("\r\n", "\n").replace('\r', "\n")
     } else {
         text
     })
-}
-
-/// Refuses text from a UTF-16 file to which UTF-8 was appended, as by `cat` or `>>`.
-///
-/// Any two bytes of UTF-8 text are a UTF-16 character from U+0900 up, so the appended certificate or
-/// setting would pass for a comment. Such a run of characters ends the file, or ends with the byte
-/// of a line feed. Real UTF-16 rarely does, and loses nothing by being saved as UTF-8.
-fn refuse_appended_utf_8(text: &str, to_bytes: fn(u16) -> [u8; 2]) -> io::Result<()> {
-    let is_byte_pair = |c: char| c >= '\u{900}' && c != '\u{feff}';
-    let has_line_feed = |c: char| u16::try_from(c).is_ok_and(|unit| to_bytes(unit)[1] == b'\n');
-
-    let mut line = 1_usize;
-    let mut characters = text.chars().peekable();
-    while let Some(character) = characters.next() {
-        let ends_appended_part = is_byte_pair(character)
-            && characters
-                .peek()
-                .is_none_or(|next| has_line_feed(character) && !is_byte_pair(*next));
-        if ends_appended_part {
-            let why = format!(
-                "the file starts as UTF-16, but line {line} may be in another encoding; save the file as UTF-8, \
-                 and add again what is garbled in that line"
-            );
-            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
-        }
-        line += usize::from(character == '\n');
-    }
-    Ok(())
 }
 
 fn not_utf_8(valid_start: &[u8]) -> io::Error {

@@ -36,59 +36,6 @@ fn utf_16_without_its_mark_is_refused() {
     }
 }
 
-fn in_both_byte_orders(text: &str) -> [Vec<u8>; 2] {
-    [
-        text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
-    ]
-}
-
-#[test]
-fn a_file_that_joins_utf_16_and_utf_8_is_refused() {
-    let refusal = |parts: &[&[u8]]| {
-        let error = read_from(parts.concat().as_slice(), 1_000).unwrap_err();
-        error.to_string()
-    };
-    let expected =
-        "the file starts as UTF-16, but line 2 may be in another encoding; save the file as UTF-8";
-
-    for entry in [
-        "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----",
-        "shop secret-of-the-shop eth_",
-        "\u{feff}RPC_TOKEN_FILE=tên",
-    ] {
-        // An odd number of bytes also garbles the UTF-16 that follows.
-        for ending in ["\n", "\r\n"] {
-            let line = format!("{entry}{ending}");
-            let line = line.as_bytes();
-
-            for utf_16 in in_both_byte_orders("\u{feff}a\r\n# b") {
-                let (with_mark, without_mark) = (&utf_16[..], &utf_16[2..]);
-                for error in [
-                    refusal(&[with_mark, entry.as_bytes()]),
-                    refusal(&[with_mark, line]),
-                    refusal(&[with_mark, line, with_mark]),
-                    refusal(&[with_mark, line, without_mark]),
-                ] {
-                    assert!(error.starts_with(expected), "{entry}: {error}");
-                }
-                for appended in [with_mark, without_mark] {
-                    let error = refusal(&[line, appended]);
-                    assert!(error.ends_with("save the file as UTF-8"), "{error}");
-                }
-            }
-        }
-    }
-}
-
-#[test]
-fn utf_16_may_have_other_scripts_and_be_joined_with_utf_16() {
-    let text = "# 上海, tiếng Việt 🦎\n\u{feff}a = 1\n# ключ";
-    for bytes in in_both_byte_orders(&format!("\u{feff}{text}")) {
-        assert_eq!(read_from(&bytes[..], 100).unwrap(), text);
-    }
-}
-
 #[test]
 fn other_encodings_and_large_files_are_refused() {
     for bytes in [&b"a\nt\xean"[..], b"\xef\xbb\xbfa\nt\xean", b"a\nb\0c\0"] {

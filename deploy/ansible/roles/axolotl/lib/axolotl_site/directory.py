@@ -4,7 +4,6 @@ import codecs
 import hashlib
 import json
 import os
-import re
 import secrets
 from collections.abc import Callable
 from pathlib import Path
@@ -17,19 +16,8 @@ from .certificates import Ca, public_keys
 OVERLAP = ("trust", "use", "overlap")
 
 
-def decoded(data: bytes, name: str = "a file") -> str:
-    """Refuses the mixed encodings that common/userfile refuses, since a rotation would save them garbled."""
-    codec = {codecs.BOM_UTF16_LE: "utf-16-le", codecs.BOM_UTF16_BE: "utf-16-be"}.get(data[:2], "utf-8")
-    refusal = SiteError(f"{name} is not all in UTF-8 or all in UTF-16. Save it as UTF-8, and add again what is garbled.")
-    try:
-        text = data.decode(codec).removeprefix("\ufeff")
-    except UnicodeDecodeError:
-        raise refusal from None
-
-    runs = re.finditer(r"[^\x00-\u08ff\ufeff]+", text) if codec != "utf-8" else ()
-    if "\0" in text or any(run.end() == len(text) or run[0].encode(codec).endswith(b"\n") for run in runs):
-        raise refusal
-    return text
+def decoded(data: bytes) -> str:
+    return data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
 
 
 def new_secret() -> str:
@@ -52,7 +40,7 @@ class Directory:
         return (self.path / name).is_file()
 
     def text(self, name: str) -> str:
-        return decoded(self.read(self.path / name), str(self.path / name)) if self.has(name) else ""
+        return decoded(self.read(self.path / name)) if self.has(name) else ""
 
     def save(self, name: str, text: str, mode: int = 0o600) -> None:
         """Replaces a file atomically and durably, since it may be a secret's only copy."""
