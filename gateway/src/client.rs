@@ -15,7 +15,7 @@ use axolotl_common::{
     json,
     registry_api::NodeList,
 };
-use axolotl_jsonrpc::{error::ErrorKind, merged::MERGED_HEADER};
+use axolotl_jsonrpc::{GATEWAY_HEADER, error::ErrorKind, merged::MERGED_HEADER};
 use axolotl_service::{
     http_client::{self, RenewableClient, ServerTlsFault, TlsTrust, read_body},
     prefer::{MINIMAL, PREFER_HEADER},
@@ -319,6 +319,7 @@ impl GatewayHttpClient {
             .current()
             .post(address)
             .header(CONTENT_TYPE, "application/json")
+            .header(GATEWAY_HEADER, "1")
             .body(body);
         match self.node_token.as_ref().and_then(TokenFile::outgoing) {
             Some(token) => request.bearer_auth(token.reveal()),

@@ -209,7 +209,7 @@ impl EmbeddedGateway {
             CallKind::Receipt(hash) if gateway.receipt_waiter.is_awaited(&gateway.relay, hash) => {
                 true
             }
-            _ => gateway.history_for(call).is_some(),
+            _ => gateway.needs_history(call),
         };
         is_for_gateway && gateway.access.allows(&caller.grant, &call.method)
     }

@@ -43,7 +43,7 @@ use crate::{
     dev::{DevAccountSigner, DevWallet},
     finality::FinalityWait,
     freshness::FreshnessCheck,
-    history::{OldChainHistory, plan::HistoryPlan},
+    history::{OldChainHistory, plan::HistoryPlan, refuse_unknown_hash},
     lookups, outbox,
     pending::{PendingFeed, PoolFilter},
     receipts::ReceiptWaiter,
@@ -116,8 +116,8 @@ pub(crate) struct SharedGatewayState {
     pub(crate) block_reader: Arc<BlockReader>,
     pub(crate) pending_transaction_feed: Arc<PendingFeed>,
     pub(crate) history: Option<Arc<OldChainHistory>>,
-    /// Refuses unknown hashes on a moved chain whose old history is neither served nor given up.
-    missing_history: Option<OldChainHistory>,
+    /// Whether unknown hashes get `null` although `history` is missing.
+    is_old_history_waived: bool,
     pub(crate) warnings: watch::Sender<Vec<GatewayWarning>>,
     /// Cancelled when the gateway shuts down.
     pub(crate) shutdown: CancellationToken,
@@ -197,10 +197,6 @@ impl Gateway {
         });
         let blocks = BlockReader::new(relay.clone(), notifications);
 
-        let lacks_history = parts.history.is_none() && !parts.is_old_history_waived;
-        let missing_history =
-            lacks_history.then(|| OldChainHistory::missing(Arc::clone(&connections)));
-
         let shared = Arc::new(SharedGatewayState {
             cors_origins: parts.cors_origins,
             access: parts.access,
@@ -216,7 +212,7 @@ impl Gateway {
             block_reader: blocks,
             pending_transaction_feed: PendingFeed::new(relay.clone(), budget(MAX_PENDING_BYTES)),
             history: parts.history.map(Arc::new),
-            missing_history,
+            is_old_history_waived: parts.is_old_history_waived,
             warnings: watch::Sender::default(),
             shutdown: closing,
             load_shedder: SharedShedder::new(),
@@ -275,14 +271,15 @@ impl Gateway {
             .unwrap_or(shown)
     }
 
-    /// Returns the old history, if a call may need it.
-    pub(crate) fn history_for(&self, call: &ClientCall) -> Option<&OldChainHistory> {
+    /// Returns whether a call may need the old history.
+    pub(crate) fn needs_history(&self, call: &ClientCall) -> bool {
         let plan = || OldChainHistory::plan(&self.relay, call);
-        match &self.missing_history {
-            // The nodes themselves refuse an old height.
-            Some(missing) => matches!(plan(), Some(HistoryPlan::Hash(_))).then_some(missing),
-            None => self.history.as_deref().filter(|_| plan().is_some()),
+        if self.history.is_some() {
+            return plan().is_some();
         }
+
+        // The nodes themselves refuse an old height.
+        !self.is_old_history_waived && matches!(plan(), Some(HistoryPlan::Hash(_)))
     }
 
     /// Answers a body.
@@ -352,7 +349,7 @@ impl Gateway {
                 let is_plain = |call: &ClientCall| {
                     self.access.allows(&caller.grant, &call.method)
                         && call.kind.is_plain(is_recent, has_accounts, can_subscribe)
-                        && self.history_for(call).is_none()
+                        && !self.needs_history(call)
                 };
                 if calls.iter().all(is_plain) {
                     let relayed = self
@@ -386,7 +383,7 @@ impl Gateway {
                 // Answer the members run by run, and concurrently only if all of them are reads.
                 let is_read = |call: &ClientCall| {
                     matches!(call.kind, CallKind::Read | CallKind::History)
-                        || self.history_for(call).is_some()
+                        || self.needs_history(call)
                 };
                 let concurrency = if calls.iter().all(is_read) {
                     MAX_CONCURRENT_READS
@@ -511,11 +508,16 @@ impl Gateway {
             return Err(not_allowed(call));
         }
 
-        if let Some(history) = self.history_for(call) {
-            let from_this_chain = Box::pin(self.dispatch(call, caller, seen));
-            return Box::pin(history.answer(&self.relay, call, &seen, from_this_chain)).await;
+        if !self.needs_history(call) {
+            return self.dispatch(call, caller, seen).await;
         }
-        self.dispatch(call, caller, seen).await
+
+        let relay = &self.relay;
+        let from_this_chain = Box::pin(self.dispatch(call, caller, seen));
+        match &self.history {
+            Some(history) => Box::pin(history.answer(relay, call, &seen, from_this_chain)).await,
+            None => Box::pin(refuse_unknown_hash(relay, call, &seen, from_this_chain)).await,
+        }
     }
 
     /// Passes an allowed call to the part that answers its kind.

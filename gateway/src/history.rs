@@ -28,14 +28,7 @@ mod old_node;
 pub(crate) mod plan;
 mod ranges;
 
-use std::{
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use alloy_primitives::U64;
 use axolotl_common::{Height, Origin, head_mark::HeadMark};
@@ -48,11 +41,15 @@ use axolotl_jsonrpc::{
 use axolotl_service::{http_client::TlsTrust, http_server::ConnectionTable};
 use futures::future::{BoxFuture, Either, select};
 use serde_json::json;
-use tokio::sync::Notify;
+use tokio::{
+    sync::{Notify, watch},
+    time::timeout,
+};
 
 pub use self::old_node::OldEndpoints;
 use self::{
     answer::{HistoryAnswerLimits, RawResult},
+    index::IndexVerdict,
     old_copy::OldChainCopy,
     old_node::{OldChainSources, OldNode, OldNodeSession},
     plan::{HistoryPlan, LookupHash},
@@ -69,6 +66,9 @@ use crate::{
 /// to the old node repeats that check for each call. If each tier of followers did so too, it would
 /// double the old node's load.
 const UPSTREAM_CHECK_TTL: Duration = Duration::from_secs(1);
+/// How long a call waits for the first check of the old node's index, which takes up to about 230
+/// requests. Without the wait, a gateway that has just started would refuse every unknown hash.
+const FIRST_INDEX_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The blocks below the origin.
 pub(crate) struct OldChainHistory {
@@ -76,8 +76,8 @@ pub(crate) struct OldChainHistory {
     limits: HistoryAnswerLimits,
     /// Wakes the monitor when the old node has failed a client's call.
     call_failure_signal: Notify,
-    /// Whether the monitor has found that the old node lacks transactions in its index.
-    is_index_incomplete: AtomicBool,
+    /// The monitor's verdict on the old node's index; `None` until its first check.
+    index_verdict: watch::Sender<Option<IndexVerdict>>,
     /// Whether the old node is a follower's upstream, which need not have any old block.
     is_served_by_upstreams: bool,
     /// Whether the blocks before the first one of a copy are given up.
@@ -114,7 +114,7 @@ impl OldChainHistory {
             old_node: OldNode::new(sources, limits.clone(), Duration::ZERO),
             limits,
             call_failure_signal: Notify::new(),
-            is_index_incomplete: AtomicBool::new(false),
+            index_verdict: watch::Sender::new(None),
             is_served_by_upstreams: false,
             is_earlier_history_waived,
         })
@@ -136,15 +136,11 @@ impl OldChainHistory {
             ),
             limits,
             call_failure_signal: Notify::new(),
-            is_index_incomplete: AtomicBool::new(false),
+            // An upstream checks the index of its own source.
+            index_verdict: watch::Sender::new(Some(IndexVerdict::Complete)),
             is_served_by_upstreams: true,
             is_earlier_history_waived: false,
         }
-    }
-
-    /// Returns an old history that nobody serves.
-    pub(crate) fn missing(connections: Arc<ConnectionTable>) -> Self {
-        Self::of_upstreams(Arc::new(Vec::new), 0, 0, connections)
     }
 
     /// Returns what a call may need from the old chain. Until a node has reported the origin, any
@@ -186,10 +182,7 @@ impl OldChainHistory {
         seen: &HeadMark,
         from_this_chain: BoxFuture<'_, Result<Reply, Refused>>,
     ) -> Result<Reply, Refused> {
-        if relay.client.origin().is_none() {
-            relay.nodes.wait_for_one(NODE_WAIT).await;
-        }
-        let Some(origin) = relay.client.origin() else {
+        let Some(origin) = wait_for_origin(relay).await else {
             return Ok(relay.reply_without_node());
         };
         let Some(plan) = HistoryPlan::of(call, origin) else {
@@ -207,11 +200,7 @@ impl OldChainHistory {
         };
         let reply = reply.prefetch().await;
 
-        // A node that has lost its chain says so, and no upstream can supply old blocks then. The
-        // error for missing history would hide that cause, and keep a wallet polling.
-        let is_cut_off =
-            |refusal: Refused| [NO_UPSTREAM, ABANDONED_TIMELINE].contains(&refusal.reason());
-        let has_no_source = self.is_served_by_upstreams && reply.refusal().is_some_and(is_cut_off);
+        let has_no_source = self.is_served_by_upstreams && is_cut_off(&reply);
         if has_no_source || is_conclusive(&reply, plan) {
             return Ok(reply);
         }
@@ -304,8 +293,8 @@ impl OldChainHistory {
         }
     }
 
-    /// Refuses a hash that the source does not know, if that proves nothing: the old node's index is
-    /// incomplete, or the old chain itself continued one that the copy lacks.
+    /// Refuses a hash that the source does not know, if that proves nothing: the old node's index may
+    /// be incomplete, or the old chain itself continued one that the copy lacks.
     async fn check_is_complete(
         &self,
         old: &OldNodeSession<'_>,
@@ -315,8 +304,8 @@ impl OldChainHistory {
             return Ok(());
         }
 
-        let may_be_unindexed = matches!(key, LookupHash::Transaction(_))
-            && self.is_index_incomplete.load(Ordering::Relaxed);
+        let is_transaction = matches!(key, LookupHash::Transaction(_));
+        let may_be_unindexed = is_transaction && !self.is_index_complete().await;
         if may_be_unindexed {
             return Err(before_history(key, old.old_chain_last_height + 1));
         }
@@ -325,6 +314,12 @@ impl OldChainHistory {
             None | Some(0) => Ok(()),
             Some(first_height) => Err(before_history(key, first_height)),
         }
+    }
+
+    async fn is_index_complete(&self) -> bool {
+        let mut verdict = self.index_verdict.subscribe();
+        let _ = timeout(FIRST_INDEX_CHECK_TIMEOUT, verdict.wait_for(Option::is_some)).await;
+        *self.index_verdict.borrow() == Some(IndexVerdict::Complete)
     }
 
     /// Forwards a call about the old block at `height`.
@@ -362,6 +357,48 @@ impl OldChainHistory {
     }
 }
 
+/// Answers a call by hash at a gateway that has no source of old blocks. Refuses the hash unless
+/// this chain or one of its pools knows it.
+pub(crate) async fn refuse_unknown_hash(
+    relay: &Relay,
+    call: &ClientCall,
+    seen: &HeadMark,
+    from_this_chain: BoxFuture<'_, Result<Reply, Refused>>,
+) -> Result<Reply, Refused> {
+    let Some(origin) = wait_for_origin(relay).await else {
+        return Ok(relay.reply_without_node());
+    };
+    let Some(plan @ HistoryPlan::Hash(key)) = HistoryPlan::of(call, origin) else {
+        return from_this_chain.await;
+    };
+
+    let reply = from_this_chain.await?.prefetch().await;
+    let is_answered = is_cut_off(&reply) || is_conclusive(&reply, plan);
+    if is_answered
+        || lookup::is_known(relay, key, &call.method, seen).await
+        || lookup::is_in_any_pool(relay, key, seen).await
+    {
+        return Ok(reply);
+    }
+    Err(before_history(key, origin.height().0))
+}
+
+/// Returns the origin, which the first node that answers reports.
+async fn wait_for_origin(relay: &Relay) -> Option<Origin> {
+    if relay.client.origin().is_none() {
+        relay.nodes.wait_for_one(NODE_WAIT).await;
+    }
+    relay.client.origin()
+}
+
+/// Returns whether a node says that it has lost its chain. The error for missing history would hide
+/// that cause, and keep a wallet polling.
+fn is_cut_off(reply: &Reply) -> bool {
+    reply
+        .refusal()
+        .is_some_and(|refusal| [NO_UPSTREAM, ABANDONED_TIMELINE].contains(&refusal.reason()))
+}
+
 /// Returns the refusal of an unknown hash that may belong to a block below `first_height`.
 fn before_history(key: LookupHash, first_height: u64) -> Refused {
     let error = match key {
@@ -371,7 +408,7 @@ fn before_history(key: LookupHash, first_height: u64) -> Refused {
     error.into()
 }
 
-/// Answers a call about the old chain while nobody serves that chain. A node refuses an old height
+/// Answers a call about the old chain while no upstream serves that chain. A node refuses an old height
 /// itself. A call by hash is refused here, because the node would answer `null`, from which a
 /// payment system could conclude that it may pay again.
 async fn answer_without_history(

@@ -10,6 +10,7 @@ use axolotl_common::{
     Hash,
     registry_api::{NodeList, NodeRoute, Role},
 };
+use axolotl_service::http_client::is_loopback;
 
 use crate::{nodes::NodeEndpoints, warnings::GatewayWarning};
 
@@ -47,46 +48,65 @@ impl Prospect {
     }
 }
 
-/// Which nodes may get the token that the gateway sends with each call.
+/// Which of the registry's nodes the gateway may call. On a chain with owners, another member's node
+/// could forge answers, and would learn the token that the gateway sends with each call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TokenRecipients {
-    /// The gateway has no such token.
+pub(crate) enum ListedNodeTrust {
+    /// The gateway has no token, and has seen no owners.
     NoToken,
-    /// The registry has not yet shown whether the chain has owners.
+    /// The gateway has a token, and the registry has not yet shown whether the chain has owners.
     Unknown,
-    /// The chain has one operator, so every approved node may.
+    /// The chain has one operator, so the gateway calls every approved node.
     AllApproved,
-    /// The chain has owners, so the registry also lists other members' nodes. Only the nodes in
-    /// `GATEWAY_NODES` are known to be this member's.
+    /// The chain has owners, and the gateway has neither a token nor `GATEWAY_NODES`. It calls the
+    /// nodes that its registry has started, and those on its own machine.
+    OwnSiteOnly,
+    /// The chain has owners. Only the nodes in `GATEWAY_NODES` are known to be this member's.
     ConfiguredOnly,
 }
 
-impl TokenRecipients {
+impl ListedNodeTrust {
     /// Takes note of a list of the gateway's chain. A chain never loses its owners, so a list
     /// without them, as from an old backup, undoes nothing.
-    pub(crate) fn learn(&mut self, pinned: Option<Hash>, list: &NodeList) {
+    pub(crate) fn learn(&mut self, pinned: Option<Hash>, list: &NodeList, has_configured: bool) {
         let is_own_chain = list
             .genesis_hash
             .is_some_and(|theirs| pinned.is_none_or(|ours| ours == theirs));
-        let is_settled = matches!(self, Self::NoToken | Self::ConfiguredOnly);
-        if is_settled || !is_own_chain {
+        if !is_own_chain {
             return;
         }
 
-        *self = if list.owners.is_empty() {
-            Self::AllApproved
-        } else {
-            Self::ConfiguredOnly
+        let has_owners = !list.owners.is_empty();
+        *self = match *self {
+            Self::Unknown if !has_owners => Self::AllApproved,
+            Self::NoToken if has_owners && !has_configured => Self::OwnSiteOnly,
+            Self::NoToken | Self::Unknown | Self::AllApproved if has_owners => Self::ConfiguredOnly,
+            unchanged => unchanged,
         };
     }
 
     /// Returns whether the gateway must call none of the registry's nodes.
     pub(crate) fn excludes_listed_nodes(self, pinned: Option<Hash>) -> bool {
         match self {
-            Self::NoToken | Self::AllApproved => false,
+            Self::NoToken | Self::AllApproved | Self::OwnSiteOnly => false,
             // With a pin, `update` ignores the list and keeps the nodes that were saved.
             Self::Unknown => pinned.is_none(),
             Self::ConfiguredOnly => true,
+        }
+    }
+
+    /// Withdraws the approval of the nodes that may be another member's. They stay in the list,
+    /// because [`update`] may keep a known node that is unlisted.
+    pub(crate) fn restrict(self, list: &mut NodeList) {
+        if self != Self::OwnSiteOnly {
+            return;
+        }
+
+        for node in list.nodes.values_mut() {
+            if !node.is_managed_by_registry {
+                node.is_approved_for_traffic &= is_loopback(&node.rpc_url);
+                node.public_rpc_url = None;
+            }
         }
     }
 }

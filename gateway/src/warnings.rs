@@ -38,7 +38,7 @@ pub(crate) enum GatewayWarning {
     #[error("the gateway {}", audience::remedy("GATEWAY_TOKEN_FILE"))]
     NoCredential,
     #[error(
-        "this chain has owners, and other members' nodes must not get this gateway's token, so it calls none of the registry's nodes; set GATEWAY_NODES to the JSON-RPC URLs of your own nodes"
+        "this chain has owners, and other members' nodes could forge answers or take this gateway's token, so it calls none of the registry's nodes; set GATEWAY_NODES to the JSON-RPC URLs of your own nodes"
     )]
     OwnNodesUnknown,
     #[error("cannot get the node list from the registry: {cause}; using the last known nodes")]
@@ -81,6 +81,10 @@ pub(crate) enum GatewayWarning {
         "the old chain's node does not find a transaction of its block {0} by hash, so clients get no old receipts. Restart it with --txlookuplimit 0 (GoQuorum, older geth) or --history.transactions 0 (geth), and let it finish indexing"
     )]
     HistoryNotIndexed(u64),
+    #[error(
+        "cannot confirm that the old chain's node finds every transaction by hash, so unknown hashes are refused. Set HISTORY_URL to a copy of the old chain; or, if the node has a full index, set WITHOUT=old-history for this service"
+    )]
+    HistoryIndexUnconfirmed,
     #[error(
         "HISTORY_URL has no effect: this chain begins at block 0. Unset it, or import the old chain with its heights"
     )]
@@ -142,6 +146,7 @@ impl GatewayWarning {
             Self::History(_) => "history_unreachable",
             Self::HistoryNotFrozen(_) => "history_not_frozen",
             Self::HistoryNotIndexed(_) => "history_not_indexed",
+            Self::HistoryIndexUnconfirmed => "history_index_unconfirmed",
             Self::HistoryUnused => "history_unused",
         }
     }

@@ -26,7 +26,7 @@ use crate::{
     nodes::{Node, NodeEndpoints},
     pin::Pin,
     relay::Relay,
-    roster::{self, TokenRecipients},
+    roster::{self, ListedNodeTrust},
     sent::{CUT_OFF_TIME, GOSSIP_TIME},
     warning_log::WarningLog,
     warnings::GatewayWarning,
@@ -53,7 +53,7 @@ pub(crate) struct GatewayMonitor {
     configured_nodes: Vec<NodeEndpoints>,
     /// The nodes that the registry has listed. They are kept while the registry is down.
     registry_nodes: Vec<NodeEndpoints>,
-    token_recipients: TokenRecipients,
+    listed_node_trust: ListedNodeTrust,
     cached_node_list: CachedList,
     history_floor: KnownFloor,
     /// At most one feed for each node that is ready.
@@ -127,9 +127,9 @@ impl GatewayMonitor {
             certificate_expiry: certificate,
             configured_nodes,
             registry_nodes,
-            token_recipients: match config.node_token {
-                Some(_) => TokenRecipients::Unknown,
-                None => TokenRecipients::NoToken,
+            listed_node_trust: match config.node_token {
+                Some(_) => ListedNodeTrust::Unknown,
+                None => ListedNodeTrust::NoToken,
             },
             cached_node_list: None,
             history_floor: floor,
@@ -251,7 +251,7 @@ impl GatewayMonitor {
                     urls,
                     self.registry_read_token_file.as_deref(),
                     // The short list of a registry of 0.7 does not name the owners.
-                    self.token_recipients == TokenRecipients::Unknown,
+                    self.listed_node_trust == ListedNodeTrust::Unknown,
                     &mut self.cached_node_list,
                 )
             });
@@ -259,7 +259,7 @@ impl GatewayMonitor {
         let (mut warnings, status) = join(probes, OptionFuture::from(registry_request)).await;
         match status.or(up_to_date_list.map(Ok)) {
             None => {}
-            Some(Ok(status)) => {
+            Some(Ok(mut status)) => {
                 self.open_registry_feed(pinned);
                 let relay = &self.gateway.relay;
                 if pinned.is_none() || pinned == status.genesis_hash {
@@ -279,8 +279,11 @@ impl GatewayMonitor {
                 let is_callable = |endpoints: &NodeEndpoints| {
                     callable.iter().any(|node| node.endpoints == *endpoints)
                 };
-                self.token_recipients.learn(pinned, &status);
-                if self.token_recipients.excludes_listed_nodes(pinned) {
+                let has_configured = !self.configured_nodes.is_empty();
+                self.listed_node_trust
+                    .learn(pinned, &status, has_configured);
+                self.listed_node_trust.restrict(&mut status);
+                if self.listed_node_trust.excludes_listed_nodes(pinned) {
                     self.registry_nodes.clear();
                 } else {
                     warnings.push(roster::update(
@@ -298,8 +301,12 @@ impl GatewayMonitor {
             }
         }
 
-        let lacks_own_nodes = self.token_recipients == TokenRecipients::ConfiguredOnly
-            && self.configured_nodes.is_empty();
+        let has_owners = matches!(
+            self.listed_node_trust,
+            ListedNodeTrust::OwnSiteOnly | ListedNodeTrust::ConfiguredOnly
+        );
+        let lacks_own_nodes =
+            has_owners && self.configured_nodes.is_empty() && self.registry_nodes.is_empty();
         warnings.push(lacks_own_nodes.then_some(GatewayWarning::OwnNodesUnknown));
 
         let is_reported_by_registry = |warning: &GatewayWarning| match warning {

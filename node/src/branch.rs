@@ -75,10 +75,10 @@ impl BranchEvidence {
 
 fn store(data: &DataDir, branch: ArchivedBranch) -> anyhow::Result<()> {
     if let Some(point) = branch.0 {
-        tracing::error!(epoch = %point.epoch, base = %point.base, "the archive has a later timeline than this node; see `axolotl status`");
+        tracing::error!(epoch = %point.epoch, base = %point.base, "the chain has continued on a later timeline than this node's; see `axolotl status`");
         data.write_record(BRANCH_POINT_RECORD, &serde_json::to_vec(&point)?)?;
     } else {
-        tracing::info!("the archive no longer has a later timeline than this node");
+        tracing::info!("a later timeline than this node's is no longer reported");
         data.remove_record(BRANCH_POINT_RECORD)?;
     }
     Ok(())

@@ -23,3 +23,7 @@ pub mod reasons;
 pub mod source;
 pub mod subscriptions;
 pub mod websocket;
+
+/// The header with which a gateway names itself to a node. `User-Agent` would not do: a follower
+/// holds receipts back from a caller that has one.
+pub const GATEWAY_HEADER: &str = "axolotl-gateway";

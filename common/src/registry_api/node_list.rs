@@ -62,6 +62,13 @@ pub struct NodeRoute {
     /// Whether a gateway may send calls and tokens to the node.
     #[serde(rename = "approved")]
     pub is_approved_for_traffic: bool,
+    /// Whether the registry starts and stops the node; only in the full status up to release 0.7.
+    #[serde(
+        rename = "managed",
+        default,
+        skip_serializing_if = "std::ops::Not::not"
+    )]
+    pub is_managed_by_registry: bool,
 }
 
 impl From<StatusResponse> for NodeList {
@@ -78,6 +85,7 @@ impl From<StatusResponse> for NodeList {
                 role: node.role,
                 is_approved_for_traffic: node.is_approved_for_seat
                     && !node.is_excluded_from_gateways,
+                is_managed_by_registry: node.is_managed_by_registry,
             };
             (label, route)
         });

@@ -2,7 +2,10 @@
 //! index only the last 2,350,000 blocks, and answer `null` for older receipts.
 //!
 //! A chain may have hundreds of millions of empty blocks, so the search for a transaction is
-//! bounded, and may find none.
+//! bounded. If it cannot rule out a gap in the index, the old node's `null` is not believed.
+
+#[cfg(test)]
+mod tests;
 
 use std::time::{Duration, Instant};
 
@@ -16,6 +19,8 @@ use crate::warnings::HistoryFault;
 /// If the block that the bisection finds has no transaction, the search reads this many consecutive
 /// blocks from there, and as many again at even distances.
 const SAMPLES: u64 = 100;
+/// The number of newest blocks whose transactions geth and GoQuorum index by default.
+const DEFAULT_INDEXED_BLOCKS: u64 = 2_350_000;
 /// Pause after a search that failed, which may have used up the node's rate limit.
 const SEARCH_INTERVAL: Duration = Duration::from_mins(10);
 
@@ -34,26 +39,64 @@ struct OldChainTransaction {
     hash: B256,
 }
 
+/// What a search has found.
+#[derive(Clone, Copy)]
+struct SearchFinding {
+    transaction: Option<OldChainTransaction>,
+    /// Whether the search has ruled out any earlier transaction, or any at all if it found none.
+    is_exhaustive: bool,
+}
+
+impl SearchFinding {
+    /// Returns the verdict on a node at `head` that finds the transaction, if there is one.
+    fn verdict_if_indexed(self, head: u64) -> IndexVerdict {
+        // A default index reaches this far back. A transaction that is found within it proves
+        // nothing about earlier ones.
+        let first_indexed_by_default = head.saturating_sub(DEFAULT_INDEXED_BLOCKS - 1);
+        let has_longer_index = self
+            .transaction
+            .is_some_and(|found| found.height < first_indexed_by_default);
+
+        if self.is_exhaustive || has_longer_index || first_indexed_by_default == 0 {
+            IndexVerdict::Complete
+        } else {
+            IndexVerdict::Unconfirmed
+        }
+    }
+}
+
 #[derive(Clone, Copy, Default)]
 enum OldTransactionSearch {
     #[default]
     Due,
     FailedAt(Instant),
-    Done(Option<OldChainTransaction>),
+    Done(SearchFinding),
+}
+
+/// What is known of the old node's transaction index.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum IndexVerdict {
+    /// The search has failed, or has found no transaction that is early enough.
+    #[default]
+    Unconfirmed,
+    /// The node does not find a transaction of the block at this height.
+    Lacks(u64),
+    /// A transaction that the node does not find is not on the old chain.
+    Complete,
 }
 
 /// The check of the old node's transaction index, and its last verdict.
 #[derive(Default)]
 pub(super) struct TransactionIndexCheck {
     sample_transaction_search: OldTransactionSearch,
-    /// The height of a block whose transaction the node does not find.
-    pub(super) unindexed_transaction_height: Option<u64>,
+    pub(super) verdict: IndexVerdict,
 }
 
 impl TransactionIndexCheck {
-    /// Searches for an early transaction if that is due, and asks the old node for its receipt. A
-    /// fault leaves the verdict unchanged, because the monitor's probe reports faults.
-    pub(super) async fn advance(&mut self, old: &OldNodeSession<'_>) {
+    /// Searches for an early transaction if that is due, and asks the old node, whose newest block
+    /// is `head`, for its receipt. A fault leaves the verdict unchanged, because the monitor's probe
+    /// reports faults.
+    pub(super) async fn advance(&mut self, old: &OldNodeSession<'_>, head: u64) {
         let is_due = match self.sample_transaction_search {
             OldTransactionSearch::Due => true,
             OldTransactionSearch::FailedAt(failed_at) => failed_at.elapsed() >= SEARCH_INTERVAL,
@@ -61,21 +104,45 @@ impl TransactionIndexCheck {
         };
         if is_due {
             self.sample_transaction_search = match find_early_transaction(old).await {
-                Ok(found) => OldTransactionSearch::Done(found),
+                Ok(finding) => OldTransactionSearch::Done(finding),
                 Err(_) => OldTransactionSearch::FailedAt(Instant::now()),
             };
         }
 
-        let OldTransactionSearch::Done(Some(OldChainTransaction { height, hash })) =
-            self.sample_transaction_search
-        else {
-            return;
-        };
-        let receipt: Result<Option<IgnoredAny>, _> =
-            old.ask("eth_getTransactionReceipt", &json!([hash])).await;
-        if let Ok(receipt) = unless_refused(receipt) {
-            self.unindexed_transaction_height = receipt.is_none().then_some(height);
+        if let Ok(verdict) = self.judge(old, head).await {
+            self.verdict = verdict;
         }
+    }
+
+    async fn judge(
+        &self,
+        old: &OldNodeSession<'_>,
+        head: u64,
+    ) -> Result<IndexVerdict, HistoryFault> {
+        let finding = match self.sample_transaction_search {
+            OldTransactionSearch::Done(finding) => finding,
+            OldTransactionSearch::Due | OldTransactionSearch::FailedAt(_) => SearchFinding {
+                transaction: None,
+                is_exhaustive: false,
+            },
+        };
+
+        if let Some(OldChainTransaction { height, hash }) = finding.transaction {
+            let receipt: Result<Option<IgnoredAny>, _> =
+                old.ask("eth_getTransactionReceipt", &json!([hash])).await;
+            if unless_refused(receipt)?.is_none() {
+                return Ok(IndexVerdict::Lacks(height));
+            }
+        }
+
+        // A copy indexes all its blocks, and a gateway of this chain checks its own source.
+        let verdict = finding.verdict_if_indexed(head);
+        if verdict == IndexVerdict::Unconfirmed
+            && (old.is_copy() || old.serves_this_chain().await?)
+        {
+            return Ok(IndexVerdict::Complete);
+        }
+        Ok(verdict)
     }
 }
 
@@ -95,9 +162,7 @@ async fn block(old: &OldNodeSession<'_>, height: u64) -> Result<Block, HistoryFa
     Ok(unless_refused(block)?.unwrap_or_default())
 }
 
-async fn find_early_transaction(
-    old: &OldNodeSession<'_>,
-) -> Result<Option<OldChainTransaction>, HistoryFault> {
+async fn find_early_transaction(old: &OldNodeSession<'_>) -> Result<SearchFinding, HistoryFault> {
     let last = old.old_chain_last_height;
 
     // Bisect for the first block that changes the state root. Without block rewards, that block has
@@ -123,10 +188,23 @@ async fn find_early_transaction(
     heights.sort_unstable();
     heights.dedup();
 
+    // The blocks below this height are known to be empty. A node that lacks a block shows no root.
+    let mut first_unread = if initial_root.is_some() { changed } else { 0 };
     for height in heights {
-        if let Some(&hash) = block(old, height).await?.transactions.first() {
-            return Ok(Some(OldChainTransaction { height, hash }));
+        let sample = block(old, height).await?;
+        if let Some(&hash) = sample.transactions.first() {
+            return Ok(SearchFinding {
+                transaction: Some(OldChainTransaction { height, hash }),
+                is_exhaustive: height == first_unread,
+            });
+        }
+        if height == first_unread && sample.state_root.is_some() {
+            first_unread += 1;
         }
     }
-    Ok(None)
+
+    Ok(SearchFinding {
+        transaction: None,
+        is_exhaustive: first_unread > last,
+    })
 }

@@ -13,7 +13,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use super::{OldChainHistory, index::TransactionIndexCheck, old_node::OldNodeSession};
+use super::{
+    OldChainHistory,
+    index::{IndexVerdict, TransactionIndexCheck},
+    old_node::OldNodeSession,
+};
 use crate::{
     relay::Relay,
     warnings::{GatewayWarning, HistoryFault},
@@ -94,7 +98,8 @@ impl OldChainMonitor {
             Some(_) => {}
         }
 
-        let probed = self.history.old_node.probe(&self.relay).await;
+        let history = Arc::clone(&self.history);
+        let probed = history.old_node.probe(&self.relay).await;
         let was_up = self
             .relay
             .metrics
@@ -109,15 +114,7 @@ impl OldChainMonitor {
                         "serving old history from HISTORY_URL"
                     );
                 }
-                self.index_check.advance(&old).await;
-                self.history.is_index_incomplete.store(
-                    self.index_check.unindexed_transaction_height.is_some(),
-                    std::sync::atomic::Ordering::Relaxed,
-                );
-                self.post_import_scan
-                    .advance(&old, self.relay.client.chain_id())
-                    .await
-                    .err()
+                self.inspect(&old).await.err()
             }
             Err(fault) => Some(fault),
         };
@@ -130,12 +127,33 @@ impl OldChainMonitor {
             .map(GatewayWarning::History)
             .into_iter()
             .chain(not_frozen)
-            .chain(
-                self.index_check
-                    .unindexed_transaction_height
-                    .map(GatewayWarning::HistoryNotIndexed),
-            )
+            .chain(self.index_warning())
             .collect()
+    }
+
+    /// Checks the index of a node that is up, and its blocks after the import.
+    async fn inspect(&mut self, old: &OldNodeSession<'_>) -> Result<(), HistoryFault> {
+        let head = old.ask::<U64>("eth_blockNumber", &json!([])).await;
+        if let Ok(head) = &head {
+            self.index_check.advance(old, head.to()).await;
+        }
+        let verdict = Some(self.index_check.verdict);
+        self.history.index_verdict.send_replace(verdict);
+
+        self.post_import_scan
+            .advance(old, head?.to(), self.relay.client.chain_id())
+            .await
+    }
+
+    fn index_warning(&self) -> Option<GatewayWarning> {
+        let verdict = *self.history.index_verdict.borrow();
+        match verdict? {
+            IndexVerdict::Lacks(height) => Some(GatewayWarning::HistoryNotIndexed(height)),
+            IndexVerdict::Unconfirmed if !self.history.is_earlier_history_waived => {
+                Some(GatewayWarning::HistoryIndexUnconfirmed)
+            }
+            IndexVerdict::Unconfirmed | IndexVerdict::Complete => None,
+        }
     }
 }
 
@@ -154,10 +172,9 @@ impl PostImportTransactionScan {
     async fn advance(
         &mut self,
         old: &OldNodeSession<'_>,
+        head: u64,
         chain_id: u64,
     ) -> Result<(), HistoryFault> {
-        let head: u64 = old.ask::<U64>("eth_blockNumber", &json!([])).await?.to();
-
         // There is nothing to scan if the old node has no later blocks, or if they are this
         // chain's. The same holds in a rehearsal, which has another chain ID and leaves the old
         // chain in use.

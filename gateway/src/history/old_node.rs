@@ -319,6 +319,10 @@ impl OldNodeSession<'_> {
         Ok(block.map(|block| block.hash))
     }
 
+    pub(super) fn is_copy(&self) -> bool {
+        matches!(self.source, OldChainSource::Copy(_))
+    }
+
     /// Returns the height of the source's first block, if the source is a copy. A server that lacks
     /// early blocks refuses unknown hashes itself.
     pub(super) async fn first_copied_height(&self) -> Result<Option<u64>, HistoryFault> {

@@ -500,3 +500,40 @@ async fn a_pruned_transaction_index_is_found_with_few_calls() {
         until("the warning ends", || warnings.borrow().is_empty()).await;
     }
 }
+
+#[tokio::test]
+async fn an_unindexed_old_node_is_not_believed_before_its_first_check() {
+    let old = Server::start(OLD);
+    old.ledger().is_unindexed = true;
+    let (client, _old, _new) = moved_from(old, &[]).await;
+
+    let early = json!([hash(OLD, 1)]);
+    assert_eq!(outcome(&client, RECEIPT, early).await, "block_not_held");
+}
+
+#[tokio::test]
+async fn an_old_node_is_not_believed_if_the_search_misses_its_transactions() {
+    let old = Server::start(OLD);
+    // The samples end a hundredth of the chain before this block.
+    old.ledger().used_from = Some(LAST - 1_000);
+    old.ledger().has_rewards = true;
+    old.ledger().is_unindexed = true;
+    let (client, _old, _new) = moved_from(old, &[]).await;
+    until_warned(&client, "history_index_unconfirmed").await;
+
+    let missed = json!([hash(OLD, LAST - 1_000)]);
+    assert_eq!(outcome(&client, RECEIPT, missed).await, "block_not_held");
+}
+
+#[tokio::test]
+async fn the_gateway_names_itself_to_its_nodes_but_not_to_the_old_node() {
+    let (client, old, new) = moved(&[]).await;
+    let hash = canonical(LAST);
+    assert_eq!(outcome(&client, RECEIPT, json!([hash])).await, hash);
+
+    let is_named = |(headers, _): &(HeaderMap, Value)| headers.contains_key("axolotl-gateway");
+    for node in &new {
+        assert!(node.ledger().requests.iter().all(is_named));
+    }
+    assert!(!old.ledger().requests.iter().any(is_named));
+}

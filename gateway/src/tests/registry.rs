@@ -93,6 +93,44 @@ async fn on_a_chain_with_owners_the_token_goes_only_to_the_configured_nodes() {
 }
 
 #[tokio::test]
+async fn on_a_chain_with_owners_a_gateway_without_a_token_lists_no_other_members_node() {
+    use crate::roster::{ListedNodeTrust, update};
+
+    let node = Node::start(5);
+    let mut list = long_list(&node, 3, |number, entry| {
+        // Node 1 is on this machine, the registry has started node 2, and node 3 is a member's.
+        entry["managed"] = json!(number == 2);
+        if number > 1 {
+            entry["rpc_url"] = json!(format!("http://node{number}.invalid"));
+        }
+    });
+    let without_owners = list.clone();
+    list["owners"] = json!([{ "name": "org1" }, { "name": "org2" }]);
+
+    let pinned = Some(Hash([1; 32]));
+    let mut trust = ListedNodeTrust::NoToken;
+    let mut known = Vec::new();
+    for (list, expected) in [
+        (&without_owners, "node1 node2 node3"),
+        (&list, "node1 node2"),
+        // A registry from an old backup.
+        (&without_owners, "node1 node2"),
+    ] {
+        let mut list = serde_json::from_value(list.clone()).unwrap();
+        trust.learn(pinned, &list, false);
+        trust.restrict(&mut list);
+        assert_eq!(update(&mut known, pinned, &list, |_| false), None);
+
+        let names: Vec<&str> = known.iter().map(|place| &*place.name).collect();
+        assert_eq!(names.join(" "), expected);
+    }
+
+    let mut with_own_nodes = ListedNodeTrust::NoToken;
+    with_own_nodes.learn(pinned, &serde_json::from_value(list).unwrap(), true);
+    assert!(with_own_nodes.excludes_listed_nodes(pinned));
+}
+
+#[tokio::test]
 async fn nodes_are_found_behind_replicas_that_hang_or_are_unavailable() {
     let node = Node::start(5);
     let status = status(json!({ "node1": listed("node1", &node, true) }));

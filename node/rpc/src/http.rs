@@ -9,10 +9,7 @@ use std::{
 };
 
 use alloy_primitives::Bytes;
-use axolotl_common::{
-    head_mark::HEAD_HEADER,
-    registry_api::{BLOCKS_PATH, SNAPSHOT_PATH},
-};
+use axolotl_common::registry_api::{BLOCKS_PATH, SNAPSHOT_PATH};
 use axolotl_jsonrpc::{merged::MERGED_HEADER, methods::routing};
 use axolotl_pages::explorer;
 use axolotl_service::{
@@ -55,6 +52,7 @@ use super::{
     error::RpcError,
     eth::send,
     front::{self, StartFront},
+    gateways::is_gateway,
     groups::MAX_JOBS,
     heads, merged,
     params::Params,
@@ -258,15 +256,6 @@ async fn admit(
 fn client_of(connection: Option<&Connection>, headers: &HeaderMap) -> ClientPath {
     let address = connection.map(Connection::address);
     ClientPath::of_request(address, headers.get_all(FORWARDED_FOR))
-}
-
-/// Returns whether a request has the headers of a gateway, of this release or an earlier one. A
-/// client behind a proxy may send the first two as well, but it names its agent or accepts gzip.
-fn is_gateway(headers: &HeaderMap) -> bool {
-    headers.contains_key(HEAD_HEADER)
-        && headers.contains_key(FORWARDED_FOR)
-        && !headers.contains_key(header::USER_AGENT)
-        && !headers.contains_key(header::ACCEPT_ENCODING)
 }
 
 /// Answers one GET: with a WebSocket, or with a text for people.

@@ -43,6 +43,7 @@ mod forward;
 mod front;
 #[doc(hidden)]
 pub mod fuzzing;
+mod gateways;
 mod groups;
 mod heads;
 mod http;

@@ -71,6 +71,8 @@ impl Ledger {
             return Err(not_held());
         }
         if let Some(used_from) = self.used_from.filter(|_| found.is_none()) {
+            let named_hash = named.as_str().and_then(|text| text.parse::<B256>().ok());
+            let is_early_transaction = named_hash.is_some_and(|hash| hash[0] == OLD);
             match (method, quantity(named)) {
                 ("eth_getBlockByNumber", Some(height)) => {
                     let is_used = height >= used_from;
@@ -84,7 +86,9 @@ impl Ledger {
                         json!({ "stateRoot": hash(0, changed), "transactions": transactions }),
                     );
                 }
-                (RECEIPT, _) if !self.is_unindexed => return Ok(item(used_from)),
+                (RECEIPT, _) if is_early_transaction && !self.is_unindexed => {
+                    return Ok(item(used_from));
+                }
                 _ => {}
             }
         }
@@ -156,6 +160,7 @@ impl Server {
         let ledger = Arc::new(Mutex::new(Ledger {
             chain,
             chain_id: 5,
+            used_from: (chain == OLD).then_some(1),
             ..Ledger::default()
         }));
         let routes = Router::new()
