@@ -132,8 +132,8 @@ impl EmbeddedGateway {
         let gateway = Gateway::assemble(
             relay,
             GatewayParts {
-                // The follower's own status has this warning.
-                read_token_file: None,
+                // The follower serves `/status` and `/metrics` itself.
+                read_token: None,
                 cors_origins: config.cors_origins,
                 access: config.access,
                 client_nonce_cache_ttl: config.client_nonce_cache_ttl,

@@ -2,7 +2,6 @@
 
 use std::{
     ops::Deref,
-    path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -26,7 +25,7 @@ use axolotl_service::{
     },
     origins::AllowedOrigins,
     request_id::RequestId,
-    rpc_access::{AccessGrant, RpcAccess},
+    rpc_access::{AccessGrant, RpcAccess, TokenFile, TokenFormat},
 };
 use axolotl_shares::ClientPath;
 use bytes::Bytes;
@@ -92,7 +91,7 @@ pub(crate) struct Caller {
 pub(crate) struct GatewayParts {
     pub(crate) cors_origins: AllowedOrigins,
     pub(crate) access: RpcAccess,
-    pub(crate) read_token_file: Option<PathBuf>,
+    pub(crate) read_token: Option<TokenFile>,
     pub(crate) client_nonce_cache_ttl: Duration,
     pub(crate) waits_for_finality: bool,
     pub(crate) dev_accounts_mode: DevAccountsMode,
@@ -106,8 +105,8 @@ pub(crate) struct GatewayParts {
 pub(crate) struct SharedGatewayState {
     pub(crate) cors_origins: AllowedOrigins,
     pub(crate) access: RpcAccess,
-    /// The file with the token for `/status` and `/metrics`. The registry may create it later.
-    pub(crate) read_token_file: Option<PathBuf>,
+    /// The tokens for `/status` and `/metrics`.
+    pub(crate) read_token: Option<TokenFile>,
     pub(crate) connections: Arc<ConnectionTable>,
     pub(crate) body_budget: BodyBudget,
     pub(crate) websocket_server: WebSocketServer,
@@ -164,10 +163,16 @@ impl Gateway {
             )
         });
 
+        // A registry that starts alongside the gateway may not have created the file yet.
+        let read_token = config
+            .registry_read_token_file
+            .as_deref()
+            .map(|file| TokenFile::open_or_empty(file, TokenFormat::Admin));
+
         let parts = GatewayParts {
             cors_origins: config.rpc_cors.clone(),
             access: config.access.clone(),
-            read_token_file: config.registry_read_token_file.clone(),
+            read_token,
             client_nonce_cache_ttl: config.client_nonce_cache_ttl,
             waits_for_finality: config.waits_for_finality,
             dev_accounts_mode: config.dev_accounts,
@@ -200,7 +205,7 @@ impl Gateway {
         let shared = Arc::new(SharedGatewayState {
             cors_origins: parts.cors_origins,
             access: parts.access,
-            read_token_file: parts.read_token_file,
+            read_token: parts.read_token,
             body_budget: bodies,
             websocket_server: sockets,
             // Leave a quarter of the connections to HTTP.

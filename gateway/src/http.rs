@@ -10,7 +10,7 @@ use axolotl_common::{
 use axolotl_jsonrpc::error::RpcError;
 use axolotl_pages::explorer;
 use axolotl_service::{
-    audience::Excluded,
+    audience::ReadAccess,
     besu_probe::besu_probe,
     host_names::is_for_foreign_page,
     http_server::{
@@ -18,7 +18,7 @@ use axolotl_service::{
         websocket::{is_requested, upgrade},
     },
     refusals::Requester,
-    rpc_access::{AccessGrant, TokenFile, TokenFormat, Unauthorized, challenge},
+    rpc_access::{AccessGrant, Unauthorized, challenge},
 };
 use axolotl_shares::{ClientPath, FORWARDED_FOR};
 use axum::{
@@ -123,17 +123,17 @@ async fn authorize_reader(
         return (StatusCode::MISDIRECTED_REQUEST, text).into_response();
     }
 
-    let Err((status, text)) = check_reader(&gateway, &request) else {
-        return next.run(request).await;
+    let access = ReadAccess {
+        service: "gateway",
+        token_file: gateway.read_token.as_ref(),
+        audience: gateway.audience(),
+        refusal_recorder: &gateway.access.refusal_recorder,
     };
-    if status != StatusCode::UNAUTHORIZED {
-        return (status, text).into_response();
+    let refusal = access.refusal(&request, |status, _, text| (status, text).into_response());
+    match refusal {
+        Some(refusal) => refusal,
+        None => next.run(request).await,
     }
-
-    let address = request.extensions().get().map(Connection::address);
-    let refusals = &gateway.access.refusal_recorder;
-    refusals.record("read_token", Requester::from_address(address));
-    (status, [(header::WWW_AUTHENTICATE, "Bearer")], text).into_response()
 }
 
 /// Returns whether `RPC_CORS` allows the page that a browser sent a request for, such as a dashboard
@@ -148,22 +148,6 @@ fn is_for_allowed_page(gateway: &Gateway, headers: &HeaderMap) -> bool {
             origins.allow(&format!("https://{host}")) || origins.allow(&format!("http://{host}"))
         }),
     }
-}
-
-fn check_reader(gateway: &Gateway, request: &Request) -> Result<(), (StatusCode, String)> {
-    let Some(file) = &gateway.read_token_file else {
-        let checked = gateway
-            .audience()
-            .check(request.extensions(), request.headers());
-        return checked.map_err(|why| (why.status(), why.explain("READ_TOKEN_FILE")));
-    };
-
-    let tokens = TokenFile::open_as(file, TokenFormat::Admin);
-    if tokens.is_ok_and(|tokens| tokens.accepts_request(request.headers())) {
-        return Ok(());
-    }
-    let text = "this call needs `Authorization: Bearer <read token>`: the token is in the gateway's READ_TOKEN_FILE";
-    Err((StatusCode::UNAUTHORIZED, text.to_owned()))
 }
 
 async fn status(State(gateway): State<Gateway>) -> Response {
@@ -226,17 +210,8 @@ fn admit(gateway: &Gateway, request: &Request) -> Result<AccessGrant, (StatusCod
     if access.is_open()
         && let Err(excluded) = gateway.audience().check(request.extensions(), headers)
     {
-        let text = excluded.explain("GATEWAY_TOKEN_FILE");
-        let error = match excluded {
-            Excluded::ChainUnknown => RpcError::server(text),
-            Excluded::OtherMachine => {
-                let reason = Unauthorized::Missing.code();
-                access
-                    .refusal_recorder
-                    .record(reason, Requester::from_address(address));
-                RpcError::invalid_request(text).because(reason)
-            }
-        };
+        excluded.record(&access.refusal_recorder, address);
+        let error = RpcError::excluded(excluded, "GATEWAY_TOKEN_FILE");
         return Err((excluded.status(), error));
     }
 

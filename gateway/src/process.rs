@@ -92,6 +92,9 @@ async fn serve(config: GatewayConfig) -> anyhow::Result<()> {
     if let Some(tokens) = &config.node_token {
         tokio::spawn(tokens.clone().keep_current(is_known_method));
     }
+    if let Some(tokens) = &gateway.read_token {
+        tokio::spawn(tokens.clone().follow());
+    }
     let stop = gateway.shutdown.clone();
     tokio::spawn(log_files::rotate_own());
 

@@ -12,16 +12,16 @@ use axolotl_common::{
     registry_api::{HaltProbe, NodeSelfStatus, Notice, Problem},
 };
 use axolotl_service::{
-    audience::{Audience, Excluded},
+    audience::{Audience, ReadAccess},
     host_names::is_for_foreign_page,
-    http_server::{Connection, ConnectionLimits, ConnectionTable, HttpServer, share_of_open_files},
-    refusals::{RefusalRecorder, Requester},
+    http_server::{ConnectionLimits, ConnectionTable, HttpServer, share_of_open_files},
+    refusals::RefusalRecorder,
     rpc_access::TokenFile,
 };
 use axum::{
     Json, Router,
     extract::{Request, State},
-    http::{HeaderValue, StatusCode, header},
+    http::{StatusCode, header},
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
     routing::get,
@@ -141,27 +141,19 @@ async fn authorize_reader(
         return problem(StatusCode::MISDIRECTED_REQUEST, notice);
     }
 
-    let text = match token {
-        Some(token) if token.accepts_request(request.headers()) => return next.run(request).await,
-        Some(_) => "this call needs `Authorization: Bearer <read token>`: the token is in the node's READ_TOKEN_FILE".to_owned(),
-        None => match audience.check(request.extensions(), request.headers()) {
-            Ok(()) => return next.run(request).await,
-            Err(Excluded::ChainUnknown) => {
-                return unavailable(Notice::new("not_started", "not started"));
-            }
-            Err(excluded) => excluded.explain("READ_TOKEN_FILE"),
-        },
+    let access = ReadAccess {
+        service: "node",
+        token_file: token.as_ref(),
+        audience: &audience,
+        refusal_recorder: &refusals,
     };
-    let notice = Notice::new("read_token", text);
-    let address = request.extensions().get().map(Connection::address);
-    refusals.record(&notice.code, Requester::from_address(address));
-
-    let mut response = problem(StatusCode::UNAUTHORIZED, notice);
-    let scheme = HeaderValue::from_static("Bearer");
-    response
-        .headers_mut()
-        .insert(header::WWW_AUTHENTICATE, scheme);
-    response
+    let refusal = access.refusal(&request, |status, code, text| {
+        problem(status, Notice::new(code, text))
+    });
+    match refusal {
+        Some(refusal) => refusal,
+        None => next.run(request).await,
+    }
 }
 
 fn unavailable(notice: Notice) -> Response {

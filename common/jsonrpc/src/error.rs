@@ -5,6 +5,7 @@ use std::time::Duration;
 use alloy_primitives::{B256, Bytes, U256, hex};
 use axolotl_common::abandonment::{Abandonment, BranchPoint};
 use axolotl_service::{
+    audience::Excluded,
     http_server::{
         BodyError,
         websocket::{CloseCode, WebSocketCloseReason, WriterStopReason},
@@ -128,6 +129,16 @@ impl RpcError {
     /// Creates an error of the kind [`ErrorKind::Server`].
     pub fn server(message: String) -> Self {
         Self::new(ErrorKind::Server, message)
+    }
+
+    /// Creates the answer for a caller outside a server's audience. `setting` would give the server
+    /// a credential.
+    pub fn excluded(excluded: Excluded, setting: &str) -> Self {
+        let text = excluded.explain(setting);
+        match excluded.rpc_reason() {
+            Some(reason) => Self::invalid_request(text).because(reason),
+            None => Self::server(text),
+        }
     }
 
     /// Creates the answer for an unknown hash that may belong to a block below `first_height`, where

@@ -6,6 +6,8 @@
 //! A request that a reverse proxy passes on comes from the proxy's client, and so from elsewhere.
 //! Only its headers show that: a proxy that adds none looks like a local program.
 
+mod reader;
+
 use std::{
     net::IpAddr,
     sync::{
@@ -15,6 +17,12 @@ use std::{
 };
 
 use axum::http::{Extensions, HeaderMap, StatusCode};
+
+pub use self::reader::ReadAccess;
+use crate::{
+    refusals::{RefusalRecorder, Requester},
+    rpc_access::Unauthorized,
+};
 
 /// Headers that only proxies add.
 const PROXY_HEADERS: [&str; 5] = [
@@ -57,6 +65,21 @@ impl Excluded {
         match self {
             Self::ChainUnknown => StatusCode::SERVICE_UNAVAILABLE,
             Self::OtherMachine => StatusCode::UNAUTHORIZED,
+        }
+    }
+
+    /// Returns the code of the refusal of a JSON-RPC client, unless the client need only try again.
+    pub fn rpc_reason(self) -> Option<&'static str> {
+        match self {
+            Self::ChainUnknown => None,
+            Self::OtherMachine => Some(Unauthorized::Missing.code()),
+        }
+    }
+
+    /// Counts and logs the refusal of a JSON-RPC client, if it lacks a token.
+    pub fn record(self, recorder: &RefusalRecorder, address: Option<IpAddr>) {
+        if let Some(reason) = self.rpc_reason() {
+            recorder.record(reason, Requester::from_address(address));
         }
     }
 

@@ -214,14 +214,13 @@ async fn admit(
     if access.is_open()
         && let Err(excluded) = audience_check
     {
-        let reason = Unauthorized::Missing.code();
-        access
-            .refusal_recorder
-            .record(reason, Requester::from_address(address));
+        excluded.record(&access.refusal_recorder, address);
 
-        let error = RpcError::invalid_request(excluded.explain("RPC_TOKEN_FILE")).because(reason);
+        let error = RpcError::excluded(excluded, "RPC_TOKEN_FILE");
         let mut refusal = refuse(excluded.status(), error);
-        challenge(refusal.headers_mut());
+        if excluded.status() == StatusCode::UNAUTHORIZED {
+            challenge(refusal.headers_mut());
+        }
         return refusal;
     }
 

@@ -107,3 +107,13 @@ fn a_local_proxy_does_not_publish_the_chain() {
         }
     }
 }
+
+#[test]
+fn a_client_lacks_a_token_only_once_the_chain_is_known() {
+    let audience = Audience::new(false, false);
+    let reason = || check(&audience, NEIGHBOUR).unwrap_err().rpc_reason();
+    assert_eq!(reason(), None);
+
+    audience.learn_chain(false);
+    assert_eq!(reason(), Some("token_missing"));
+}

@@ -48,8 +48,8 @@ pub(super) async fn follow(
     initial_content: &str,
     mut apply: impl FnMut(io::Result<String>),
 ) {
-    // `None` while the file is unreadable.
-    let mut applied_content = Some(initial_content.to_owned());
+    // `None` while the file is unreadable. One that did not exist at the start had no content.
+    let mut applied_content = (!initial_content.is_empty()).then(|| initial_content.to_owned());
     loop {
         sleep(RELOAD_INTERVAL).await;
         if read_again(path.to_owned()).await.ok() == applied_content {

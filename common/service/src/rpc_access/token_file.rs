@@ -130,20 +130,38 @@ impl TokenFile {
         Self::new(reloading::reloadable(path)?, reloading::read(path)?, format)
     }
 
+    /// Reads a regular file that another process may create later. Until the file has a valid line
+    /// and [`Self::follow`] has seen it, no token is accepted.
+    pub fn open_or_empty(path: &Path, format: TokenFormat) -> Self {
+        let content = read_regular(path);
+        let initial_content = content.as_deref().unwrap_or_default().to_owned();
+        let file = Self::empty(Some(path.to_owned()), initial_content, format);
+
+        if let Err(fault) = file.apply(content) {
+            let path = path.display();
+            tracing::warn!(file = %path, "token file: {fault}; only valid lines are accepted, and the file is read again when it changes");
+        }
+        file
+    }
+
     fn new(
         path: Option<PathBuf>,
         content: String,
         format: TokenFormat,
     ) -> Result<Self, TokenFileFault> {
-        let file = Self(Arc::new(TokenFileInner {
+        let file = Self::empty(path, content.clone(), format);
+        file.apply(Ok(content))?;
+        Ok(file)
+    }
+
+    fn empty(path: Option<PathBuf>, initial_content: String, format: TokenFormat) -> Self {
+        Self(Arc::new(TokenFileInner {
             path,
-            initial_content: content.clone(),
+            initial_content,
             format,
             current_tokens: RwLock::default(),
             metrics: TokenMetrics::default(),
-        }));
-        file.apply(Ok(content))?;
-        Ok(file)
+        }))
     }
 
     /// Returns the rights of a secret. An admin token with a scope gets `None`, because only

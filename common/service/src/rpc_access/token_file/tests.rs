@@ -89,3 +89,23 @@ async fn a_scoped_admin_token_is_no_full_admin_token_and_a_change_of_scope_revok
     }
     assert!(TokenFile::new(None, content("audit"), TokenFormat::Plain).is_err());
 }
+
+#[tokio::test]
+async fn a_file_that_is_created_later_grants_nothing_until_then() {
+    const SECRET: &str = "the-secret-of-the-readers";
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("read_token");
+
+    let file = TokenFile::open_or_empty(&path, TokenFormat::Admin);
+    tokio::spawn(file.clone().follow());
+    assert!(file.secrets().is_empty());
+
+    std::fs::write(&path, SECRET).unwrap();
+    let accepted = async {
+        while file.grant(SECRET).is_none() {
+            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+        }
+    };
+    let deadline = std::time::Duration::from_secs(30);
+    tokio::time::timeout(deadline, accepted).await.unwrap();
+}
