@@ -23,6 +23,7 @@ from itertools import cycle, pairwise
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
+PLAYBOOKS = REPOSITORY / "deploy/ansible"
 PAGE = (REPOSITORY / "docs/consortium.md").read_text()
 PACKAGE = re.search(r"axolotl_package: (\S+)", PAGE)[1]
 KEPT = os.environ.get("KEEP_BED")
@@ -87,6 +88,7 @@ class Member:
     def __init__(self, name):
         self.name, self.home = name, HOME / name
         self.inventory, self.site = self.home / "hosts.yml", self.home / "hosts.site"
+        self.playbooks = PLAYBOOKS
 
     def create(self, machines, text=None):
         self.home.mkdir()
@@ -120,7 +122,7 @@ class Member:
     def play(self, playbook=None, says="", fails=False):
         playbook = playbook or ("member.yml" if re.search("axolotl_registry_url|FOLLOW:", self.inventory.read_text()) else "site.yml")
         start = time.monotonic()
-        done = self.shell(f"ansible-playbook -i hosts.yml {REPOSITORY}/deploy/ansible/{playbook} 2>&1", check=False)
+        done = self.shell(f"ansible-playbook -i hosts.yml {self.playbooks}/{playbook} 2>&1", check=False)
         (self.home / "last.log").write_text(done.stdout)
         print(f"  {self.name}: {playbook}: {time.monotonic() - start:.0f} s", flush=True)
         assert bool(done.returncode) == fails and says in done.stdout, f"{self.name}: {playbook}: expected {says!r}:\n{done.stdout[-6000:]}"
@@ -147,6 +149,12 @@ class Member:
         voters = [node for node in status()["nodes"].values() if node["voting"] and node.get("owner") == self.name]
         assert len(voters) == 1, voters
         return next(name for name, number in self.machines.items() if voters[0]["address"].endswith(f".{number}"))
+
+    def runs(self, digest, units):
+        """Checks the program of these units on each machine. `digest` is what sha256sum prints for its standard input."""
+        for machine in self.machines.values():
+            for unit in units:
+                assert on(machine, f"sha256sum </proc/$(systemctl show -P MainPID axolotl-{unit})/exe") == digest, (machine, unit)
 
     def has_receipts(self, receipts):
         machine = min(self.machines.values())
@@ -314,9 +322,7 @@ def restart():
         digest = ORG2.shell(REPACK).stdout.strip()
         ORG2.set("axolotl_package", "next.deb")
         ORG2.play("upgrade.yml")
-        for machine in ORG2.machines.values():
-            for unit in ("node@1", "gateway"):
-                assert on(machine, f"sha256sum </proc/$(systemctl show -P MainPID axolotl-{unit})/exe") == digest
+        ORG2.runs(digest, ("node@1", "gateway"))
         settle(*FOUNDING)
 
 
@@ -510,12 +516,12 @@ STAGES = (introduce, form, finish, secrets, backup, restart, lose, founder, rota
 STAGES = {stage.__name__: stage for stage in STAGES}
 
 
-def main(package, *names):
-    stages = [STAGES[name] for name in names or STAGES]
+def run(package, stages, new_machines):
+    """Boots so many machines, or with none goes on in a bed that was kept."""
     try:
-        if introduce in stages:
+        if new_machines:
             os.environ |= {} if KEPT else {"BED_OWNER": str(os.getpid())}
-            bed("up", 9)
+            bed("up", new_machines)
             shutil.copy(package, HOME / PACKAGE)
         with open(HOME / "net") as network:
             assert ctypes.CDLL(None).setns(network.fileno(), CLONE_NEWNET) == 0
@@ -531,6 +537,11 @@ def main(package, *names):
     finally:
         if not KEPT:
             bed("down")
+
+
+def main(package, *names):
+    stages = [STAGES[name] for name in names or STAGES]
+    run(package, stages, new_machines=9 if introduce in stages else 0)
 
 
 if __name__ == "__main__":

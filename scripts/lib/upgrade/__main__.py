@@ -14,7 +14,7 @@ from typing import Any
 from figures.chain import Options, new_chain, status
 from figures.client import MeasurementError, require
 
-from . import archive
+from . import archive, open_site
 from .archive import Copy, Listing
 from .load import Load, block_of, height_at, require_receipt
 from .site import ENDPOINTS, Access, Endpoint, Release, Site
@@ -141,6 +141,10 @@ def install(program: Path, old: Release) -> Release:
 def upgrade_and_roll_back(site: Site, load: Load, old: Release, new: Release) -> None:
     for release in (old, new):
         say(f"The {release.name} program is {site.run(release, '--version').strip()}")
+
+    if site.access is Access.PUBLIC and open_site.is_open_by_default(site.chain, old) and not open_site.is_open_by_default(site.chain, new):
+        say("The new program refuses to upgrade an open site, until it is declared public")
+        open_site.require_choice(site.chain, old, new)
 
     run = Run(site, load)
     run.start(old)

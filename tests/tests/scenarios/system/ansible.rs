@@ -2,6 +2,7 @@
 //!
 //! The system tier deploys the inventory of docs/production.md, sends a transaction over TLS, looks for secrets as each
 //! service's user, and runs `site.yml` again, which must change nothing. The `-v` output of every run is searched for secrets.
+//! Then the probes of `system::neighbour` try every port, route and file.
 //! The layouts of earlier manuals, such as a chain without a registry, are in `tests/recipes`; `system::own_machines` and
 //! `system::replicas` run them.
 //!
@@ -29,6 +30,7 @@
 //! | `two-lost` | `site.yml` refuses; `restore.yml` keeps the blocks that only the survivor has |
 //! | `all-lost` | `site.yml` refuses; `restore.yml` brings back what the archive held |
 //! | `consortium` | docs/consortium.md with four inventories, on machines of its own: `tests/machines/consortium.py` |
+//! | `from-0.7` | two members of 0.7 are upgraded without a choice, likewise: `tests/machines/consortium_upgrade.py` |
 
 mod bed;
 mod by_hand;
@@ -62,15 +64,18 @@ const BY_HAND: &str = "by-hand";
 const FROM_0_4: &str = "from-0.4";
 const AT_REST: &str = "at-rest";
 const SIGNER: &str = "signer";
-/// A test of its own.
+/// These are tests of their own.
 const CONSORTIUM: &str = "consortium";
+const FROM_0_7: &str = "from-0.7";
 const CONSORTIUM_TIMEOUT: Duration = Duration::from_hours(1);
 const SETTLE_TIMEOUT: Duration = Duration::from_mins(2);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the stages that `AXOLOTL_FAULTS` names, separated by commas, or else those of this run.
 fn stages() -> anyhow::Result<Vec<&'static str>> {
-    let mut all = vec![REFUSALS, BY_HAND, FROM_0_4, AT_REST, SIGNER, CONSORTIUM];
+    let mut all = vec![
+        REFUSALS, BY_HAND, FROM_0_4, AT_REST, SIGNER, CONSORTIUM, FROM_0_7,
+    ];
     all.extend(operations::STAGES);
     let find = |name: &str| {
         let known = all.iter().copied().find(|stage| *stage == name);
@@ -101,7 +106,9 @@ async fn deploy_and_operate(bed: &Bed, stages: &[&str]) -> anyhow::Result<()> {
     let site = timed("package", Box::pin(Site::prepare(bed))).await?;
     bed.join_network()?;
     if stages.is_empty() {
-        return timed("deploy", Box::pin(deployment::deploy(&site))).await;
+        timed("deploy", Box::pin(deployment::deploy(&site))).await?;
+        let probes = deployment::gives_strangers_only_what_is_listed(&site);
+        return timed("neighbour", Box::pin(probes)).await;
     }
     if stages.contains(&REFUSALS) {
         timed(REFUSALS, Box::pin(deployment::refusals(&site))).await?;
@@ -136,7 +143,8 @@ async fn deploy_and_operate(bed: &Bed, stages: &[&str]) -> anyhow::Result<()> {
 #[tokio::test]
 async fn one_inventory_and_one_command_deploy_a_chain() -> anyhow::Result<()> {
     let stages = stages()?;
-    if stages == [CONSORTIUM] {
+    let has_own_test = |stage: &&str| [CONSORTIUM, FROM_0_7].contains(stage);
+    if !stages.is_empty() && stages.iter().all(has_own_test) {
         return Ok(());
     }
     let bed = Bed::up().await?;
@@ -144,19 +152,32 @@ async fn one_inventory_and_one_command_deploy_a_chain() -> anyhow::Result<()> {
     bed.finish(done).await
 }
 
-#[tokio::test]
-async fn four_organisations_with_separate_ansible_inventories_form_one_chain() -> anyhow::Result<()>
-{
-    if !stages()?.contains(&CONSORTIUM) {
+/// Runs a script of `tests/machines` with this program's package, if its stage is selected.
+async fn run_consortium(stage: &'static str, file: &str) -> anyhow::Result<()> {
+    if !stages()?.contains(&stage) {
         return Ok(());
     }
+
     let dist = tempfile::tempdir()?;
     release(dist.path()).await?;
-    let script = r#"PATH=$1:$PATH; exec python3 -B tests/machines/consortium.py "$2"/*.deb"#;
+
+    let script = r#"PATH=$1:$PATH; exec python3 -B "tests/machines/$3" "$2"/*.deb"#;
     let mut run = Command::new("sh");
     run.args(["-ec", script, "sh"])
         .arg(binaries::directory()?)
         .arg(dist.path())
+        .arg(file)
         .current_dir(binaries::repository());
-    python::run("consortium.py", &mut run, CONSORTIUM_TIMEOUT).await
+    python::run(file, &mut run, CONSORTIUM_TIMEOUT).await
+}
+
+#[tokio::test]
+async fn four_organisations_with_separate_ansible_inventories_form_one_chain() -> anyhow::Result<()>
+{
+    run_consortium(CONSORTIUM, "consortium.py").await
+}
+
+#[tokio::test]
+async fn the_playbooks_upgrade_a_consortium_of_0_7() -> anyhow::Result<()> {
+    run_consortium(FROM_0_7, "consortium_upgrade.py").await
 }

@@ -2,7 +2,8 @@
 //!
 //! The site is machine 1. A neighbour on machine 2, without a credential, calls every route at every
 //! port of the site. Another user of machine 1 tries every file. The lists below are all that they
-//! may get, so a new port, route or file must be closed, or be added here.
+//! may get, so a new port, route or file must be closed, or be added here. `system::ansible` runs the
+//! same probes on a site of the playbooks.
 
 use std::{collections::BTreeSet, fs, time::Duration};
 
@@ -30,10 +31,24 @@ const OPEN_ROUTES: &[&str] = &[
     "GET /ws",
     "POST /endorsements",
 ];
-/// The only port that speaks no HTTP. Its handshake demands a node's key.
 const PEER_PORT: u16 = 50051;
+/// The only ports that speak no HTTP to a stranger. The handshakes of etcd demand a certificate, and
+/// those of nodes a key.
+const HANDSHAKE_PORTS: [u16; 4] = [2379, 2380, PEER_PORT, PEER_PORT + 1];
 /// The template, which its author hands to a service's user, and the ID of the nodes' image.
 const OPEN_FILES: &[&str] = &["read ./chain.json", "read ./node_image"];
+/// What the playbooks leave readable in `/etc/axolotl`: paths, addresses and ports, and the digests
+/// of the package and the settings.
+pub(super) const OPEN_FILES_OF_PLAYBOOKS: &[&str] = &[
+    "read ./applied",
+    "read ./etcd.env",
+    "read ./gateway.env",
+    "read ./node-1.env",
+    "read ./node-2.env",
+    "read ./node.env",
+    "read ./package",
+    "read ./registry.env",
+];
 
 /// These routes refuse a call without its query before they ask for a credential.
 const QUERIES: [(&str, &str); 2] = [("/blocks", "?from=1"), ("/health", "?node_id=node1")];
@@ -41,8 +56,8 @@ const QUERIES: [(&str, &str); 2] = [("/blocks", "?from=1"), ("/health", "?node_i
 const SITE: u8 = 1;
 const NEIGHBOUR: u8 = 2;
 const UPSTREAM: u8 = 3;
-/// The harness's Docker engine listens there.
-const ENGINE_PORT: u16 = 2375;
+/// The harness's SSH server and Docker engine listen there.
+const HARNESS_PORTS: [u16; 2] = [22, 2375];
 /// Timeout for a chain to start.
 const READY: Duration = Duration::from_mins(2);
 
@@ -96,10 +111,10 @@ const ROUTER_PATHS: &str = r#"cd "$repository"
 grep -rhoPz --include='*.rs' --exclude-dir=tests --exclude=tests.rs \
 '(\.route\(|: &str =)\s*"\K/[^"\s]*' common gateway node registry | tr '\0' '\n'"#;
 
-/// Prints `STATUS METHOD PATH` for each of `$paths` at `$port`. If the port speaks no HTTP, prints
-/// only curl's exit code, which is 7 if it takes no connection.
+/// Prints `STATUS METHOD PATH` for each of `$paths` at `$host:$port`. If the port speaks no HTTP,
+/// prints only curl's exit code, which is 7 if it takes no connection.
 const CALLS: &str = r#"call() { curl --silent --insecure --max-time 10 "$@"; }
-for url in https://10.0.0.1:$port http://10.0.0.1:$port; do
+for url in https://$host:$port http://$host:$port; do
     call --output /dev/null $url/livez && code=0 && break || code=$?
 done
 ((code == 0)) || { echo $code; exit; }
@@ -108,21 +123,19 @@ each() {
         sed "s|$url||"
 }
 each GET
-each UPGRADE -H 'connection: upgrade' -H 'upgrade: websocket' -H 'sec-websocket-version: 13' \
-    -H 'sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA=='
+each UPGRADE --http1.1 -H 'connection: upgrade' -H 'upgrade: websocket' \
+    -H 'sec-websocket-version: 13' -H 'sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA=='
 for method in POST PUT PATCH DELETE; do
     each $method --request $method --json '{"jsonrpc":"2.0","id":1,"method":"eth_blockNumber"}'
 done"#;
 
-/// Prints what another user can read or write. Root makes the list, because a directory that cannot
-/// be listed still gives its files to a user who knows their names. A volume counts as a directory
-/// of the machine, as it would be with a bind mount.
+/// Prints what another user can read or write in `$directories`. Root makes the list, because a
+/// directory that cannot be listed still gives its files to a user who knows their names.
 const FILES: &str = r#"try='while read -r path; do
     if [[ ! -d $path && -r $path ]]; then echo "read $path"; fi
     if [[ -w $path ]]; then echo "write $path"; fi
 done'
-shopt -s nullglob
-for directory in "$PWD"/site "$PWD"/data/volumes/*/_data; do
+for directory in "${directories[@]}"; do
     cd "$directory"
     find . ! -type l | setpriv --reuid 65534 --regid 65534 --clear-groups bash -c "$try"
 done"#;
@@ -153,10 +166,9 @@ async fn prepare_with_engine() -> anyhow::Result<Machines> {
 }
 
 /// Returns every path that a server of the product has, with `1` for each parameter.
-async fn paths(machines: &Machines) -> anyhow::Result<BTreeSet<String>> {
+fn paths(router_paths: &str) -> anyhow::Result<BTreeSet<String>> {
     let document: Value = fs::read_to_string(repository().join("docs/openapi.json"))?.parse()?;
     let documented = document["paths"].as_object().context("no paths")?.keys();
-    let listed = machines.run(SITE, &with_repository(ROUTER_PATHS)).await?;
 
     let fill = |path: &str| {
         let segments = path.split('/');
@@ -164,20 +176,20 @@ async fn paths(machines: &Machines) -> anyhow::Result<BTreeSet<String>> {
         let query = QUERIES.iter().find(|(known, _)| *known == path);
         Vec::from_iter(segments).join("/") + query.map_or("", |(_, query)| *query)
     };
-    let all = documented.map(String::as_str).chain(listed.lines());
+    let all = documented.map(String::as_str).chain(router_paths.lines());
     Ok(all.map(fill).collect())
 }
 
-/// Returns the ports on which anything listens at the site, on any address.
-async fn listening_ports(machines: &Machines) -> anyhow::Result<BTreeSet<u16>> {
+/// Returns the product's ports in the output of `ss`, whichever address they listen on.
+fn listening_ports(sockets: &str) -> anyhow::Result<BTreeSet<u16>> {
     let mut ports = BTreeSet::new();
-    for socket in machines.run(SITE, "ss -Hlntu").await?.lines() {
+    for socket in sockets.lines() {
         ensure!(socket.starts_with("tcp"), "no list has {socket}");
         let address = socket.split_whitespace().nth(4).context("no address")?;
         let (_, port) = address.rsplit_once(':').context("no port")?;
         ports.insert(port.parse()?);
     }
-    ports.remove(&ENGINE_PORT);
+    ports.retain(|port| !HARNESS_PORTS.contains(port));
     Ok(ports)
 }
 
@@ -190,42 +202,81 @@ fn is_harmless(answer: &str) -> bool {
     is_refusal || (status != "101" && OPEN_ROUTES.contains(&route.as_str()))
 }
 
+/// A machine of a site, and what strangers may find there.
+pub(super) struct Exposure<'a> {
+    pub(super) machine: u8,
+    /// The ports that a neighbour reaches, in ascending order.
+    pub(super) ports: &'a [u16],
+    /// The directories with the product's files, as patterns of bash.
+    pub(super) directories: &'a str,
+    /// What another user may do in them. The first entry must occur.
+    pub(super) open_files: &'a [&'a str],
+}
+
+impl Exposure<'_> {
+    /// Checks that strangers get only what the lists have. `as_root` runs a script of bash on the
+    /// machine, and `as_neighbour` on another one, which has curl and the repository.
+    pub(super) async fn check(
+        &self,
+        as_root: impl AsyncFn(String) -> anyhow::Result<String>,
+        as_neighbour: impl AsyncFn(String) -> anyhow::Result<String>,
+    ) -> anyhow::Result<()> {
+        let router_paths = as_neighbour(with_repository(ROUTER_PATHS)).await?;
+        let paths = Vec::from_iter(paths(&router_paths)?).join(",");
+        let sockets = as_root("ss -Hlntu".to_owned()).await?;
+        let host = format!("10.0.0.{}", self.machine);
+
+        let mut reached_ports = Vec::new();
+        let mut leaks = Vec::new();
+        for port in listening_ports(&sockets)? {
+            let script = format!("host={host} port={port} paths='{paths}'\n{CALLS}");
+            let answers = as_neighbour(script).await?;
+            if answers.trim() == "7" {
+                continue;
+            }
+
+            reached_ports.push(port);
+            let speaks_http = answers.contains(" GET /livez");
+            if speaks_http {
+                let given = answers.lines().filter(|answer| !is_harmless(answer));
+                leaks.extend(given.map(|answer| format!("port {port}: {answer}")));
+            } else if !HANDSHAKE_PORTS.contains(&port) {
+                leaks.push(format!("port {port} speaks no HTTP: {answers}"));
+            }
+        }
+
+        let directories = self.directories;
+        let script = format!("shopt -s nullglob\ndirectories=({directories})\n{FILES}");
+        let files = as_root(script).await?;
+        ensure!(
+            files.contains(self.open_files[0]),
+            "the other user tried nothing"
+        );
+        let given = files.lines().filter(|file| !self.open_files.contains(file));
+        leaks.extend(given.map(|file| format!("another user can {file}")));
+
+        ensure!(leaks.is_empty(), "{}", leaks.join("\n"));
+        ensure!(reached_ports == self.ports, "{reached_ports:?}");
+        Ok(())
+    }
+}
+
 /// Waits until the site serves its chain. Then checks that strangers get only what the lists have,
 /// and that the neighbour reaches exactly `expected_ports`.
 async fn check(machines: Machines, expected_ports: &[u16]) -> anyhow::Result<()> {
     let ready = "curl --silent --fail http://127.0.0.1:8545/readiness";
     machines.until(SITE, ready, READY).await?;
 
-    let paths = Vec::from_iter(paths(&machines).await?).join(",");
-    let mut reached_ports = Vec::new();
-    let mut leaks = Vec::new();
-    for port in listening_ports(&machines).await? {
-        let script = format!("port={port} paths='{paths}'\n{CALLS}");
-        let answers = machines.run(NEIGHBOUR, &script).await?;
-        if answers.trim() == "7" {
-            continue;
-        }
-
-        reached_ports.push(port);
-        let speaks_http = answers.contains(" GET /livez");
-        if speaks_http {
-            let given = answers.lines().filter(|answer| !is_harmless(answer));
-            leaks.extend(given.map(|answer| format!("port {port}: {answer}")));
-        } else if port != PEER_PORT {
-            leaks.push(format!("port {port} speaks no HTTP: {answers}"));
-        }
-    }
-
-    let files = machines.run(SITE, FILES).await?;
-    ensure!(
-        files.contains(OPEN_FILES[0]),
-        "the other user tried nothing"
-    );
-    let given = files.lines().filter(|file| !OPEN_FILES.contains(file));
-    leaks.extend(given.map(|file| format!("another user can {file}")));
-
-    ensure!(leaks.is_empty(), "{}", leaks.join("\n"));
-    ensure!(reached_ports == expected_ports, "{reached_ports:?}");
+    let exposure = Exposure {
+        machine: SITE,
+        ports: expected_ports,
+        // A volume counts as a directory of the machine, as it would be with a bind mount.
+        directories: r#""$PWD"/site "$PWD"/data/volumes/*/_data"#,
+        open_files: OPEN_FILES,
+    };
+    let as_root = async |script: String| machines.run(SITE, &script).await;
+    let as_neighbour = async |script: String| machines.run(NEIGHBOUR, &script).await;
+    exposure.check(as_root, as_neighbour).await?;
     machines.finish().await
 }
 

@@ -5,6 +5,7 @@ use reqwest::StatusCode;
 use serde_json::json;
 
 use super::{eventually, secrets, site::Site};
+use crate::system::neighbour::{Exposure, OPEN_FILES_OF_PLAYBOOKS};
 
 const TAKE_PORT: &str =
     "systemd-run --unit=squatter --socket-property=ListenStream=0.0.0.0:8545 sleep infinity";
@@ -13,6 +14,8 @@ const SKEW_CLOCK: &str = r"apt-get install --yes libfaketime
 printf 'LD_PRELOAD=%s\nFAKETIME=+1h\n' /usr/lib/*/faketime/libfaketime.so.1 >/etc/environment";
 const CHANGED_FILES: &str =
     "find /etc /usr /opt /var/lib -cnewer /run/unchanged ! -path '*/__pycache__*'";
+/// The ports of docs/production.md that other machines reach, on a replica with two nodes.
+const PORTS: [u16; 10] = [2379, 2380, 8080, 8081, 8545, 8546, 8547, 9443, 50051, 50052];
 
 async fn refuses_without_change(site: &Site<'_>, reason: &str) -> anyhow::Result<()> {
     for machine in 1..=3 {
@@ -77,6 +80,29 @@ async fn calls_need_tokens(site: &Site<'_>) -> anyhow::Result<()> {
             url.scheme() == "https" && status == StatusCode::UNAUTHORIZED,
             "{url} answers {status} without a token"
         );
+    }
+    Ok(())
+}
+
+/// Runs the probes of `system::neighbour` on the machines of the first active replica and of a
+/// standby. The operator's computer is the neighbour, and uses none of its credentials.
+pub(super) async fn gives_strangers_only_what_is_listed(site: &Site<'_>) -> anyhow::Result<()> {
+    let in_bash = |script: String| {
+        let quoted = script.replace('\'', r"'\''");
+        format!("exec bash -euo pipefail -c '{quoted}'")
+    };
+
+    for machine in [1, 2] {
+        let exposure = Exposure {
+            machine,
+            ports: &PORTS,
+            directories: "/etc/axolotl /var/lib/axolotl",
+            open_files: OPEN_FILES_OF_PLAYBOOKS,
+        };
+        let as_root = async |script: String| site.bed.run(machine, &in_bash(script)).await;
+        let as_neighbour = async |script: String| site.bed.operator(&in_bash(script)).await;
+        let checked = exposure.check(as_root, as_neighbour).await;
+        checked.with_context(|| format!("on m{machine}"))?;
     }
     Ok(())
 }
