@@ -11,9 +11,9 @@ mod tests;
 
 use axolotl_common::{
     health::node::NodeFault,
-    registry_api::{HealthCondition, NodeSelfStatus},
+    registry_api::{HealthCondition, NodeSelfStatus, Notice},
 };
-use axolotl_registry_core::features::health::conditions::raise;
+use axolotl_registry_core::features::health::conditions::policy;
 use serde::Serialize;
 
 pub(crate) use self::{endpoints::OwnEndpoints, render::render};
@@ -113,10 +113,15 @@ fn conditions_of_gateway(gateway: &GatewayStatus) -> Vec<HealthCondition> {
     found.extend(unready.map(|node| NodeFault::GatewayNodeUnready { node }.raise()));
 
     let warnings = gateway.warnings.iter().cloned();
-    found.extend(warnings.map(|why| match why.code.as_str() {
-        // This one only awaits a choice, and so must not hold up an upgrade.
-        "no_credential" => raise(why),
-        _ => NodeFault::GatewayWarning { why }.raise(),
-    }));
+    found.extend(warnings.map(condition_of_gateway_warning));
     found
+}
+
+/// Returns a gateway's warning as a condition. One that is declared to await a choice keeps that
+/// policy, or it would hold up an upgrade for ever.
+fn condition_of_gateway_warning(why: Notice) -> HealthCondition {
+    match policy(&why.code).filter(|declared| declared.awaits_choice) {
+        Some(declared) => declared.raise(why),
+        None => NodeFault::GatewayWarning { why }.raise(),
+    }
 }

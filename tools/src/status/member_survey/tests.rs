@@ -115,3 +115,16 @@ fn a_followers_label_is_shown_unless_it_is_the_default() {
         assert!(text.contains(line), "no {line:?} in:\n{text}");
     }
 }
+
+#[test]
+fn a_warning_of_the_gateway_awaits_a_choice_only_if_it_is_declared_so() {
+    for (code, raised_code, awaits_choice) in [
+        ("no_credential", "no_credential", true),
+        ("no_current_node", "gateway_warning", false),
+        ("certificate_expiring", "gateway_warning", false),
+    ] {
+        let raised = condition_of_gateway_warning(Notice::new(code, "a warning"));
+        assert_eq!(raised.code, raised_code);
+        assert_eq!(raised.awaits_choice, awaits_choice, "{code}");
+    }
+}
