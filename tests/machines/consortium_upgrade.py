@@ -21,6 +21,8 @@ BUILD = [REPOSITORY / "scripts/build-release.sh", RELEASE_0_7]
 OLD_PROGRAM = Path(os.environ.get("OTHER_RELEASE") or subprocess.check_output(BUILD, text=True).strip()).resolve()
 MEMBERS = [FOUNDER, ORG2]
 UNITS = {FOUNDER: ("registry", "node@1", "gateway"), ORG2: ("node@1", "gateway")}
+# The accounts of `transfers`. `--dev` would make a development chain, which has other defaults.
+FUNDS = "--fund 0x3C44CdDdB6a900fa2b585dd299e03d12FA4293BC=9ether --fund 0x90F79bf6EB2c4f870365E785982E1f101E93b906=9ether"
 # Gives today's package the program, units, settings and version of 0.7. release.sh would first run a trial chain.
 REPACK = f"""git -C '{REPOSITORY}' archive {RELEASE_0_7} deploy/ansible deploy/debian deploy/systemd | tar -x
 dpkg-deb --raw-extract {PACKAGE} old
@@ -59,7 +61,7 @@ def found():
         assert " 0.7." in version, f"{OLD_PROGRAM} is {version}"
 
         at_once(lambda member: member.play(says="owner.txt"), MEMBERS)
-        FOUNDER.shell(f"axolotl genesis template --chain-id 4242 --dev --owner hosts.site/owner.txt --owner {ORG2.site}/owner.txt --out chain.json")
+        FOUNDER.shell(f"axolotl genesis template --chain-id 4242 {FUNDS} --owner hosts.site/owner.txt --owner {ORG2.site}/owner.txt --out chain.json")
         FOUNDER.set("axolotl_genesis", "chain.json")
         FOUNDER.play(says="has not formed yet")
 

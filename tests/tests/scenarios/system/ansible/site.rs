@@ -18,6 +18,9 @@ use super::bed::Bed;
 use crate::system::package_on_debian::release;
 
 pub(super) const CHAIN_ID: u64 = 4242;
+/// Funds development accounts 0 and 1. `--dev` would make a development chain, which has other defaults.
+const FUNDS: &str = "--fund 0xf39Fd6e51aad88F6F4ce6aB8827279cffFb92266=1000ether \
+--fund 0x70997970C51812dc3A010C7d01b50e0d17dc79C8=1000ether";
 const PAGE: &str = "docs/production.md";
 /// The machines of the documented inventory. The tests use three, so that the loss of one can cost the quorum.
 const DOCUMENTED: [u8; 4] = [1, 2, 3, 4];
@@ -103,7 +106,7 @@ impl<'a> Site<'a> {
         release(&bed.directory().join("dist")).await?;
         bed.operator(&format!(
             "ln dist/*.deb {package}
-            axolotl genesis template --chain-id {CHAIN_ID} --dev --out genesis.json"
+            axolotl genesis template --chain-id {CHAIN_ID} {FUNDS} --out genesis.json"
         ))
         .await?;
         Ok(Self {
@@ -120,7 +123,7 @@ impl<'a> Site<'a> {
         let signer = self.create_signer("offline2").await?;
         let script = format!(
             "new() {{ axolotl authority new-key $1 --json | jq -r .public_key; }}
-            axolotl genesis template --chain-id {CHAIN_ID} --dev --out guarded.json \\
+            axolotl genesis template --chain-id {CHAIN_ID} {FUNDS} --out guarded.json \\
                 --offline-key $(new offline1.key) --offline-key {signer} --offline-key $(new offline3.key)"
         );
         self.bed.operator(&script).await?;
