@@ -72,9 +72,8 @@ impl ArchivedBranch {
     /// Returns what the node remembers after the answer to a heartbeat.
     #[must_use]
     pub fn after(self, answer: &HealthResponse) -> Self {
-        // A registry that has just started names no branch point either. It keeps validators held
-        // until it has read the archive, so only an answer without a hold ends the refusal.
-        let is_inconclusive = answer.is_still_ordered_not_to_vote && !mutant!(BranchPointForgotten);
+        // A registry that has just started names no branch point either, until an archiver reports.
+        let is_inconclusive = !answer.has_read_archive && !mutant!(BranchPointForgotten);
         Self(answer.branch_point.or(self.0.filter(|_| is_inconclusive)))
     }
 

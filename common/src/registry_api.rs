@@ -511,6 +511,10 @@ pub struct HealthResponse {
     /// The node then takes no transaction, and serves no block above this point.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub branch_point: Option<crate::abandonment::BranchPoint>,
+    /// Whether an archiver has reported since the registry's start. Until then, a missing
+    /// `branch_point` says nothing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_read_archive: bool,
     /// Whether nodes without a token must refuse other machines. Absent if the chain is declared
     /// public, and in the answers of release 0.7.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, time::Duration};
 
 use axolotl_common::{
     Epoch, Hash, Height, NodeId,
-    abandonment::BranchPoint,
+    abandonment::{ArchivedBranch, BranchPoint},
     registry_api::{
         ArchiverReportResponse, BLOCKS_PATH, HealthResponse, RegisterResponse,
         SNAPSHOT_TICKET_HEADER, SnapshotReadTicket,
@@ -237,13 +237,19 @@ async fn a_later_timeline_makes_nodes_refuse_clients_unless_a_limited_token_repo
         epoch: Epoch(64),
         base: Height(7),
     };
+
+    // A node that remembers the point must keep it until an archiver has reported.
+    let remembered = ArchivedBranch(Some(point));
+    let health: HealthResponse = api.beat(&key(1), &beat(1, 99, 9)).await.json();
+    assert_eq!(remembered.after(&health), remembered);
+
     for (seq, token, expected) in [(100, archiver, None), (101, operator, Some(point))] {
         let request = api.http.post(format!("{}/backup/progress", api.url));
         let answer = api.send(request.bearer_auth(token).json(&report)).await;
         assert_eq!(answer.unwrap().status, 200);
 
         let health: HealthResponse = api.beat(&key(1), &beat(1, seq, 9)).await.json();
-        assert_eq!(health.branch_point, expected);
+        assert_eq!(remembered.after(&health), ArchivedBranch(expected));
     }
     registry.stop().await;
 }

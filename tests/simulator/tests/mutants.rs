@@ -255,6 +255,14 @@ fn detects_a_receipt_from_a_branch_that_is_proven_abandoned() {
     let setup = histories::continued_elsewhere;
     finds(OfRegistry::BranchPointWithheld, "dead_receipt", 8, setup);
     finds(OfAll::BranchPointForgotten, "dead_receipt", 8, setup);
+
+    let with_detached_archiver = |seed| histories::continued_elsewhere(8 * seed + 4);
+    finds(
+        OfAll::BranchPointForgotten,
+        "dead_receipt",
+        2,
+        with_detached_archiver,
+    );
 }
 
 #[test]

@@ -154,6 +154,7 @@ async fn heartbeat(
     }
     Json(HealthResponse {
         branch_point: None,
+        has_read_archive: false,
         is_private: true,
         frontier_proofs: FrontierProofs::default(),
         is_still_ordered_not_to_vote: false,

@@ -123,6 +123,7 @@ pub(crate) fn health(
 
     Some(HealthResponse {
         branch_point,
+        has_read_archive: state.backup_archive_reports.has_report(),
         is_private: !state.rules.is_declared_public,
         frontier_proofs: head
             .map(|head| frontier::proofs_for(state, key, head.epoch))

@@ -24,6 +24,8 @@ pub(crate) const WITNESS_DELAY: Micros = 11 * SECOND;
 pub(crate) enum HistoryStep {
     /// An archiver starts.
     Archive,
+    /// The archiver runs as a command of its own, so a registry that starts does not expect it.
+    DetachArchiver,
     /// The registry restarts, and hears the nodes for some seconds before its archiver reports.
     RestartRegistry,
     /// A spare takes this seat.
@@ -357,7 +359,7 @@ pub(crate) fn one_block_back(seed: u64) -> Setup {
 }
 
 /// Returns a run in which the archive gets a later timeline, the registry restarts, and the operator disowns that timeline. Any
-/// four consecutive seeds have a proof, each kind of report, and a consortium.
+/// four consecutive seeds have a proof, each kind of report, and a consortium. Every other four have a detached archiver.
 pub(crate) fn continued_elsewhere(seed: u64) -> Setup {
     let (evidence, is_owned) = match seed % 4 {
         0 => (BranchEvidence::CertifiedBlock, false),
@@ -377,7 +379,9 @@ pub(crate) fn continued_elsewhere(seed: u64) -> Setup {
         (restarted_at, HistoryStep::RestartRegistry),
         (disowned_at, HistoryStep::Disown),
     ];
-    let events = steps.map(|(at, step)| (at, Fault::History(step))).to_vec();
+    let detachment = (seed % 8 >= 4).then_some((0, HistoryStep::DetachArchiver));
+    let steps = detachment.into_iter().chain(steps);
+    let events = steps.map(|(at, step)| (at, Fault::History(step))).collect();
 
     let loss = plain(Vec::new(), Expect::Blocks);
     let mut setup = losses::setup(seed, (n, n), disowned_at + 5 * SECOND, events, loss);

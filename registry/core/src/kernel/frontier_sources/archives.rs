@@ -51,9 +51,14 @@ impl BackupArchiveReports {
         }
     }
 
+    /// Returns whether any archiver has reported since this registry's start.
+    pub(crate) fn has_report(&self) -> bool {
+        !self.ends_by_location_hash.is_empty()
+    }
+
     /// Returns whether this registry runs an archiver, and no archiver has reported yet.
     pub(crate) fn lacks_first_report(&self) -> bool {
-        self.expects_archiver_report && self.ends_by_location_hash.is_empty()
+        self.expects_archiver_report && !self.has_report()
     }
 
     /// Returns whether starting nodes should still wait for the archiver's first report.

@@ -28,6 +28,8 @@ pub(super) struct Witnessed {
     pub(super) archive: Option<Chain>,
     /// Before this time the archiver reports nothing.
     pub(super) archiver_starts_at: Micros,
+    /// Whether the archiver runs apart from the registry.
+    pub(super) is_archiver_detached: bool,
     /// A chain that the witnesses have had the time to learn. The run checks with it, and no node sees it.
     pub(super) settled: Option<Chain>,
     pub(super) settled_at: Micros,

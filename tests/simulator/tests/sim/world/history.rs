@@ -28,6 +28,7 @@ impl World {
         let newest = self.newest_chain().clone();
         match step {
             HistoryStep::Archive => self.witnessed.archive = Some(newest),
+            HistoryStep::DetachArchiver => self.witnessed.is_archiver_detached = true,
             HistoryStep::RestartRegistry => {
                 self.witnessed.archiver_starts_at = self.now + ARCHIVER_START;
                 self.start_registry(0, 0)?;

@@ -63,7 +63,8 @@ impl World {
             settings.authority_signer = appointee().into();
         }
         settings.rules.uses_leadership_lease = self.setup.plan.leased;
-        settings.rules.backups.is_continuous = self.now < self.witnessed.archiver_starts_at;
+        settings.rules.backups.is_continuous =
+            !self.witnessed.is_archiver_detached && self.now < self.witnessed.archiver_starts_at;
         let stored = self.stores[store].stored.clone();
         let at = ClockReadings {
             monotonic_now: Duration::ZERO,
