@@ -147,7 +147,10 @@ pub fn write_token(path: &Path, token: &Token) -> Result<(), SecretError> {
 }
 
 /// Returns the trimmed content of a file, or `None` if the file does not exist.
-pub(crate) fn read_if_exists(path: &Path) -> Result<Option<String>, SecretError> {
+///
+/// # Errors
+/// When the file cannot be read.
+pub fn read_if_exists(path: &Path) -> Result<Option<String>, SecretError> {
     match user_file::read(path) {
         Ok(text) => Ok(Some(text.trim().to_owned())),
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),

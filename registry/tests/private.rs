@@ -66,6 +66,34 @@ async fn a_real_chains_registry_demands_its_own_read_token_from_other_machines()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_read_token_of_another_authority_key_is_replaced_and_the_operators_own_is_kept() {
+    let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let file = dirs[0].path().join("data/read_token");
+    let mut derived = Vec::new();
+    for dir in &dirs {
+        start_real_chain(dir.path(), &[]).await.stop().await;
+        derived.push(fs::read_to_string(dir.path().join("data/read_token")).unwrap());
+    }
+    assert_ne!(derived[0], derived[1]);
+
+    let own = "own".repeat(24);
+    for (held, valid, invalid) in [
+        (&derived[1], &derived[0], &derived[1]),
+        (&own, &own, &derived[0]),
+    ] {
+        axolotl_files::write_atomic(&file, held.as_bytes()).unwrap();
+        let registry = start_real_chain(dirs[0].path(), &[]).await;
+        let api = registry.api();
+
+        for (token, expected) in [(valid, 200), (invalid, 401)] {
+            let request = get(&api, "/status").bearer_auth(token);
+            assert_eq!(status_from_afar(request).await, expected, "{held}");
+        }
+        registry.stop().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_status_tells_the_dashboard_that_its_token_is_only_the_read_token() {
     let dir = tempfile::tempdir().unwrap();
     let registry = start_real_chain(dir.path(), &[]).await;

@@ -1,10 +1,10 @@
 //! The admin and read tokens of a process, which a replica keeps from one role to the next.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use axolotl_common::tokens::TokenDerivationKey;
 use axolotl_registry::{
-    authority::{SecretError, read_or_make_bearer_token, write_if_absent},
+    authority::{SecretError, read_if_exists, read_or_make_bearer_token, replace},
     replica,
 };
 use axolotl_service::rpc_access::{TokenFile, TokenFormat};
@@ -15,6 +15,8 @@ use crate::config::Config;
 
 /// The read token in the data directory, which serves unless `READ_TOKEN_FILE` is set.
 pub(super) const DEFAULT_READ_TOKEN_FILE: &str = "read_token";
+/// Tells a derived read token from a secret of the operator's.
+const DERIVED_PREFIX: &str = "derived-";
 
 /// Tokens that are reloaded from their files until the last clone is dropped.
 #[derive(Clone)]
@@ -47,22 +49,15 @@ impl AccessTokens {
 
     /// Adds `<DATA_DIR>/read_token`, unless `READ_TOKEN_FILE` names another file.
     ///
-    /// A new file's secret is derived from the authority key, so that all replicas and a restored
-    /// registry accept the copies that gateways hold.
+    /// Its secret is derived from the authority key, so that all replicas and a restored registry
+    /// accept the copies that gateways hold.
     pub(crate) fn or_default_read_token(self, config: &Config, key: &TokenDerivationKey) -> Self {
         if self.read.is_some() {
             return self;
         }
 
         let file = config.data_dir.join(DEFAULT_READ_TOKEN_FILE);
-        let created = if file.exists() {
-            Ok(())
-        } else {
-            let secret = Sha256::new()
-                .chain_update("axolotl read token")
-                .chain_update(replica::secret(key).reveal());
-            write_if_absent(&file, 0o400, hex::encode(secret.finalize()).as_bytes())
-        };
+        let created = write_derived_read_token(&file, key);
 
         // A full disk must not keep the registry from healing the chain.
         match created.and_then(|()| read_or_make_bearer_token(&file, TokenFormat::Plain)) {
@@ -73,4 +68,21 @@ impl AccessTokens {
             }
         }
     }
+}
+
+/// Writes the read token of `key`, unless the operator has put another secret into the file. The
+/// token of an earlier authority key is replaced, since whoever stole that key can derive it.
+fn write_derived_read_token(file: &Path, key: &TokenDerivationKey) -> Result<(), SecretError> {
+    let secret = Sha256::new()
+        .chain_update("axolotl read token")
+        .chain_update(replica::secret(key).reveal());
+    let token = format!("{DERIVED_PREFIX}{}", hex::encode(secret.finalize()));
+
+    let is_outdated = |held: String| {
+        held.starts_with(DERIVED_PREFIX) && held.len() == token.len() && held != token
+    };
+    if read_if_exists(file)?.is_none_or(is_outdated) {
+        replace(file, 0o400, token.as_bytes())?;
+    }
+    Ok(())
 }

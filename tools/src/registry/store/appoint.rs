@@ -125,7 +125,8 @@ pub(super) async fn run(args: &AppointArgs) -> anyhow::Result<String> {
 
     Ok(format!(
         "The store {} belongs to authority {}, generation {}, and {} is ready for it.\nRun this on every replica and start them. \
-         Then give nodes the new join_token, and gateways and tools the new ca.pem.\n",
+         Then give nodes the new join_token, and gateways and tools the new ca.pem. \
+         Without READ_TOKEN_FILE, read_token changes too.\n",
         if is_changed { "now" } else { "already" },
         appointment.authority_key,
         appointment.authority_generation,
