@@ -62,6 +62,7 @@ def test_the_gateway_gets_what_it_falls_back_on_and_no_more(given: Any, keys: se
         ({**REAL, "settings": {"node": {"rpc_token_file": FILES + "token"}}}, "the gateway has no token"),
         ({**REAL, "settings": {"without": ["backup"]}}, "the gateway has no token"),
         ({**REAL, "settings": {"gateway_token_file": FILES + "token"}, "networkPolicies": {"enabled": False}}, "every pod"),
+        ({**REAL, "settings": {**PRIVATE["settings"], "gateway": {"read_token_file": FILES + "read"}}}, "the gateway's read token"),
     ],
 )
 def test_an_open_site_is_refused_with_the_remedy(values: Any, named: str) -> None:

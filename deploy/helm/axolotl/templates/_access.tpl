@@ -55,8 +55,13 @@ read_token: {{ $installed | default (randAlphaNum 48 | b64enc) | quote }}
 {{- fail "the gateway has no token for its clients; set settings.rpc_token_file or settings.gateway_token_file to a file of filesSecret, or declare the chain public with --set 'settings.without={tokens}'" -}}
 {{- end -}}
 
+{{- $registry := include "axolotl.registrySettings" . | fromJson -}}
+{{- $isPublic := include "axolotl.isPublic" $registry -}}
+{{- if and $gateway.read_token_file (not (or $registry.read_token_file $isPublic)) -}}
+{{- fail "the registry would refuse the gateway's read token; set settings.read_token_file for both, or declare the chain public with --set 'settings.without={tokens}'" -}}
+{{- end -}}
+
 {{- /* Node pods rely on their NetworkPolicy, and cannot tell whether it exists. */ -}}
-{{- $isPublic := include "axolotl.isPublic" (include "axolotl.registrySettings" . | fromJson) -}}
 {{- if not (or .Values.networkPolicies.enabled $node.rpc_token_file $isPublic) -}}
 {{- fail "without networkPolicies, every pod of the cluster could call the nodes; set settings.rpc_token_file to a file of filesSecret, or declare the chain public with --set 'settings.without={tokens}'" -}}
 {{- end -}}
