@@ -205,7 +205,7 @@ async fn read_status<T: DeserializeOwned>(
     )?)
 }
 
-/// The registry's last node list with its entity tag. Earlier releases send no tag.
+/// The registry's last node list with its entity tag.
 pub(crate) type CachedList = Option<(HeaderValue, NodeList)>;
 
 /// The result of asking a node for its status.

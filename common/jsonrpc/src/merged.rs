@@ -6,7 +6,7 @@
 /// The header that marks a request's batch as merged reads.
 ///
 /// The response to any request with this header has the header too. There its value is the number
-/// of such batches that the node executes at one time. Earlier releases ignore the header.
+/// of such batches that the node executes at one time.
 pub const MERGED_HEADER: &str = "axolotl-merged";
 /// Stands in for the answer to a deferred call.
 pub const DEFERRED: &[u8] = b"null";

@@ -67,7 +67,7 @@ pub enum SnapshotRequest {
         part: PartRequest,
     },
     /// Asks for the [failures](axolotl_ledger::failures) of these blocks, regardless of which state
-    /// is served. Earlier releases give no answer.
+    /// is served.
     Failures(Vec<Height>),
 }
 

@@ -20,8 +20,7 @@ use axolotl_common::{Height, PublicKey, ValidatorSet, crypto::random_bytes};
 use axolotl_consensus::Now;
 use axolotl_txpool::TxPool;
 
-// The first byte of an encoded notice says which kind it is. Older releases do not know these two
-// values, and ignore such a message as coming from a newer release.
+// The first byte of an encoded notice says which kind it is.
 const TAG_BLOCK: u8 = 13;
 const TAG_SET_ASIDE: u8 = 12;
 /// Number of random bytes after the tag. Without them, gossip would drop a repeated notice as a

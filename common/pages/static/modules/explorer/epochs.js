@@ -27,7 +27,7 @@ async function extended(gateway, earlier) {
     for (const { height, record, change, approved_by, signed, predecessor } of page) {
       const { number, succeeds, members } = signed.record;
       if (earlier.length && epochs.at(-1)?.hash !== succeeds) return extended(gateway, []);
-      // Earlier releases name no predecessor, which leaves the genesis epoch unknown.
+      // Only the first entry of a page has a predecessor. On the first page, that is the genesis epoch.
       if (!epochs.length && predecessor) epochs.push({ number: predecessor.number, hash: succeeds, members: predecessor.members });
       const before = epochs.at(-1)?.members ?? members;
       const start = { height, summary: change, approvers: approved_by, joined: except(members, before), left: except(before, members) };

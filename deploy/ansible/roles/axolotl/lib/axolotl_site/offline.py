@@ -30,7 +30,7 @@ def registry_ca(seed: str) -> str:
     line = ["axolotl", "authority", "ca", "--key", "/dev/stdin"]
     done = subprocess.run(line, input=seed, capture_output=True, text=True, check=False)
     if done.returncode:
-        raise SiteError(f"`axolotl authority ca` failed; this computer needs release 0.6 or later: {done.stderr.strip()}")
+        raise SiteError(f"`axolotl authority ca` failed; this computer needs release 0.7 or later: {done.stderr.strip()}")
     return done.stdout
 
 
