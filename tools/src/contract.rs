@@ -298,15 +298,25 @@ fn parse_arguments(inputs: &[Param], arguments: &[String]) -> anyhow::Result<Vec
     inputs.iter().zip(arguments).map(parse).collect()
 }
 
+/// Reads a file of hexadecimal code, whose lines may be wrapped.
+fn read_creation_code(path: &Path) -> anyhow::Result<Bytes> {
+    let text = axolotl_client::read_file(path, MAX_FILE_BYTES)?;
+    let path = path.display();
+
+    let code = hex::decode(text.split_whitespace().collect::<String>())
+        .with_context(|| format!("{path}: expected only the creation code, in hex"))?;
+    ensure!(
+        !code.is_empty(),
+        "{path} is empty, as for an interface or an abstract contract, which cannot be deployed"
+    );
+    Ok(code.into())
+}
+
 /// Returns the data of a deployment: the creation code, followed by the constructor's arguments.
 fn creation_data(args: &DeployArgs, abi: &JsonAbi, code: Option<Bytes>) -> anyhow::Result<Bytes> {
     let code = match &args.creation_code_file {
         None => code,
-        Some(path) => {
-            let text = axolotl_client::read_file(path, MAX_FILE_BYTES)?;
-            let bytes = hex::decode(text.trim()).with_context(|| path.display().to_string())?;
-            Some(bytes.into())
-        }
+        Some(path) => Some(read_creation_code(path)?),
     };
     let code = code.filter(|code| !code.is_empty()).with_context(|| {
         format!(
@@ -416,6 +426,22 @@ mod tests {
         };
         args.encode_call(&read_artifact(path)?.0)
             .map(|(_, _, data)| data.to_string())
+    }
+
+    #[test]
+    fn a_code_file_may_be_wrapped_and_is_named_if_it_holds_no_code() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |text: &str| {
+            std::fs::write(&file, text).unwrap();
+            read_creation_code(file.path()).map_err(|error| error.to_string())
+        };
+
+        assert_eq!(read("0x6001\r\n6002\n").unwrap()[..], [0x60, 1, 0x60, 2]);
+        for (text, cause) in [("\n", "is empty"), ("Binary:\n6001", "in hex")] {
+            let error = read(text).unwrap_err();
+            let names_file = error.starts_with(file.path().to_str().unwrap());
+            assert!(names_file && error.contains(cause), "{error}");
+        }
     }
 
     #[test]

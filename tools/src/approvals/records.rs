@@ -89,7 +89,7 @@ impl RecordsArgs {
 
         let path = dir.join(entry);
         match read_if_exists(&path, MAX_ENTRY_BYTES)? {
-            Some(reserved) => Ok((reserved != value.as_bytes()).then_some(path)),
+            Some(reserved) => Ok((reserved.trim_ascii() != value.as_bytes()).then_some(path)),
             None => {
                 write_atomic(&path, value.as_bytes())?;
                 Ok(None)
