@@ -71,6 +71,6 @@
 # A key is approved only once, so a run never undoes `axolotl nodes revoke`.
 - name: Note the approvals
   axolotl_write:
-    files: [{path: "/etc/axolotl/node-{{ item.slot }}.approved", text: "{{ item.peer_id }}"}]
+    files: [{path: "/etc/axolotl/node-{{ item.slot }}.approved", text: "{{ item.peer_id }}", mode: "0600"}]
   loop: "{{ ansible_facts.axolotl.nodes | selectattr('is_new') | list }}"
   loop_control: {label: "{{ item.slot }}"}
