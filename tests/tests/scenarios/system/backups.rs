@@ -3,6 +3,7 @@
 mod disowning;
 mod only_node;
 pub(super) mod shell;
+pub(super) mod single;
 
 use std::{
     fs,
