@@ -10,6 +10,7 @@ mod chain;
 mod claims;
 mod history;
 mod new_site;
+mod old_history;
 mod pipeline;
 mod plan;
 mod planning;
@@ -93,6 +94,10 @@ pub struct RestoreArgs {
     /// Start nothing, but write snapshot, genesis, registry backup and settings to this new directory.
     #[arg(id = "unpack", long = "unpack", value_name = "DIR")]
     unpack_into_dir: Option<PathBuf>,
+    /// For a gateway of a moved chain: only write the backup's copy of the old history to this directory, for HISTORY_URL.
+    #[arg(id = "old_history", long = "old-history", value_name = "DIR")]
+    #[arg(conflicts_with_all = ["unpack", "claims", "docker", "no_start", "dry_run", "genesis", "disk", "height", "timeline"])]
+    old_history_dir: Option<PathBuf>,
     /// For the Helm chart and the playbooks: start nothing, but fill DIR/registry and DIR/node1.
     #[arg(long = "claims", value_name = "DIR", hide = true, conflicts_with_all = ["unpack", "docker"])]
     #[arg(id = "claims")]
@@ -173,6 +178,12 @@ pub async fn run(
     mut settings: ProcessSettings,
     environment: Environment,
 ) -> anyhow::Result<ExitCode> {
+    if let Some(directory) = &args.old_history_dir {
+        let startup = args.startup(&mut settings, environment)?;
+        old_history::write_only(&args, &startup, &settings.sources, directory).await?;
+        return Ok(ExitCode::SUCCESS);
+    }
+
     let target = if let Some(claims) = args
         .volume_claims_dir
         .as_deref()
@@ -218,6 +229,10 @@ pub async fn run(
             _ => {}
         }
         report.was_restore_carried_out = true;
+    }
+
+    if !args.dry_run {
+        report.warn_of_old_history();
     }
 
     if args.output.json {

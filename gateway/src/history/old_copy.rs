@@ -76,8 +76,15 @@ impl OldChainCopy {
 
     /// Returns the hash of the block at a height.
     pub(super) async fn hash_at(self: &Arc<Self>, height: u64) -> Result<B256, HistoryFault> {
-        self.blocking(move |this| this.open()?.hash_at(height))
-            .await
+        self.blocking(move |this| match this.open()?.hash_at(height) {
+            // A restore may have added the block since the manifest was read.
+            Err(ChainCopyError::Lacks(_)) => {
+                this.open_copy.lock().take();
+                this.open()?.hash_at(height)
+            }
+            found => found,
+        })
+        .await
     }
 
     /// Returns the height of the first block, unless there is none.

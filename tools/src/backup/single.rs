@@ -272,7 +272,7 @@ impl SingleBackupDir {
 pub(crate) const CLEAR: indicatif::ProgressFinish = indicatif::ProgressFinish::AndClear;
 
 /// Runs long work on a thread for which an interrupted command does not wait.
-pub(super) async fn run_detached<T: Send + 'static>(
+pub(crate) async fn run_detached<T: Send + 'static>(
     work: impl FnOnce() -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
     // The thread gets a separate runtime. The command's own runtime may shut down while the thread

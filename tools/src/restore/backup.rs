@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_archive::{ArchiveError, ArchivedTimeline, RestoreRoute, compare};
+use axolotl_archive::{Archive, ArchiveError, ArchivedTimeline, RestoreRoute, compare};
 use axolotl_chain::{
     Chain, ChainEndSummary, HeldBlocks, TimelineAncestry, older_blocks_in, stored::StoredHistory,
     verify_history, verify_state,
@@ -338,6 +338,14 @@ impl Backup {
 
     pub(super) fn is_archive(&self) -> bool {
         matches!(self.blocks, BackupBlocks::Archive(_))
+    }
+
+    /// Returns the archive, if the backup has one.
+    pub(super) fn archive(&self) -> Option<&Arc<Archive>> {
+        match &self.blocks {
+            BackupBlocks::Archive(listed) => Some(&listed.archive),
+            BackupBlocks::Single { .. } => None,
+        }
     }
 
     /// Returns the backup's snapshot file, or `None` for an archive.

@@ -27,6 +27,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use self::sharing::await_backfill;
 use super::{
     backup::Backup,
+    old_history::OldHistoryDelivery,
     pipeline::PlannedRestore,
     site,
     sources::{HistorySource, HistorySourceLocation},
@@ -322,8 +323,14 @@ impl DeferredHistory {
     }
 
     /// Opens the sources, which must have been moved to their final paths by now.
-    pub(super) fn open(self, restore: &PlannedRestore<'_>) -> DeferredHistoryDelivery {
+    pub(super) fn open(
+        self,
+        restore: &PlannedRestore<'_>,
+        old_history: Option<OldHistoryDelivery>,
+    ) -> DeferredHistoryDelivery {
         DeferredHistoryDelivery {
+            old_history,
+            has_chain_moved: !restore.survey.origin().is_zero(),
             sources: self.sources.open(restore),
             deferred_history: self,
             volume_copies_temp_dir: None,
@@ -335,6 +342,9 @@ impl DeferredHistory {
 pub(super) struct DeferredHistoryDelivery {
     sources: JoinedHistory,
     deferred_history: DeferredHistory,
+    /// The blocks before the genesis of a moved chain, if they return from the backup.
+    old_history: Option<OldHistoryDelivery>,
+    has_chain_moved: bool,
     /// Keeps the temporary copies of Docker volumes from being deleted while they are served.
     volume_copies_temp_dir: Option<TempDir>,
 }
@@ -349,8 +359,28 @@ impl DeferredHistoryDelivery {
         self
     }
 
-    /// Serves the blocks that no node holds, and waits until the nodes have shared them.
+    /// Delivers the nodes' blocks and the gateway's old history. Neither waits for the other, or
+    /// stops if the other fails.
     pub(super) async fn deliver(
+        mut self,
+        startup: &StartupOptions,
+        sources: &SettingSources,
+    ) -> anyhow::Result<()> {
+        let old_history = self.old_history.take();
+        let to_gateway = async {
+            match old_history {
+                Some(delivery) => Box::pin(delivery.deliver(startup)).await,
+                None => Ok(()),
+            }
+        };
+        let to_nodes = Box::pin(self.deliver_to_nodes(startup, sources));
+
+        let (at_gateway, at_nodes) = tokio::join!(to_gateway, to_nodes);
+        at_gateway.and(at_nodes)
+    }
+
+    /// Serves the blocks that no node holds, and waits until the nodes have shared them.
+    async fn deliver_to_nodes(
         self,
         startup: &StartupOptions,
         sources: &SettingSources,
@@ -362,20 +392,11 @@ impl DeferredHistoryDelivery {
         let registry =
             site::registry_client(startup, sources).context("its registry is not running");
         let served = async { self.serve(&registry?).await };
-
-        // Starting the chain has installed handlers for SIGINT and SIGTERM, and tokio never removes
-        // them. Both signals would be ignored unless they are handled here.
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut terminate = signal(SignalKind::terminate())?;
-        let outcome = tokio::select! {
-            outcome = served => outcome,
-            _ = interrupt.recv() => Err(anyhow!(INTERRUPTED_MESSAGE)),
-            _ = terminate.recv() => Err(anyhow!(INTERRUPTED_MESSAGE)),
-        };
+        let outcome = unless_interrupted(served, INTERRUPTED_MESSAGE).await;
         outcome.context("the chain runs, but lacks older blocks")
     }
 
-    /// Does the work of [`Self::deliver`]. Fails if a promised block is still missing afterwards.
+    /// Does the work of [`Self::deliver_to_nodes`]. Fails if a promised block is still missing afterwards.
     async fn serve(self, registry: &RegistryClient) -> anyhow::Result<()> {
         let reader = HistoryReader::new(registry, None);
         let promised = self.deferred_history.blocks_to_deliver_later;
@@ -405,13 +426,34 @@ impl DeferredHistoryDelivery {
             return Ok(());
         };
         if await_backfill(registry, floor).await? {
-            output::note(&format!("The old blocks are back, from block {floor} on."));
+            // On a moved chain, "old blocks" would be taken for those of the old chain.
+            let blocks = if self.has_chain_moved {
+                "blocks since the move"
+            } else {
+                "old blocks"
+            };
+            output::note(&format!("The {blocks} are back, from block {floor} on."));
         } else {
             output::note(
                 "warning: the history is back, but some nodes make no progress in copying it; `axolotl status` names them",
             );
         }
         Ok(())
+    }
+}
+
+/// Does `work`, or fails with `message` at SIGINT or SIGTERM. Starting the chain has installed
+/// handlers for both, and tokio never removes them, so the signals would otherwise be ignored.
+pub(super) async fn unless_interrupted(
+    work: impl Future<Output = anyhow::Result<()>>,
+    message: &'static str,
+) -> anyhow::Result<()> {
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        outcome = work => outcome,
+        _ = interrupt.recv() => Err(anyhow!(message)),
+        _ = terminate.recv() => Err(anyhow!(message)),
     }
 }
 

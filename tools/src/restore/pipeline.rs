@@ -24,6 +24,7 @@ use super::{
     backup::Backup,
     claims,
     history::{self, DeferredHistoryDelivery},
+    old_history,
     plan::RestoreProcedure,
     planning::{self, RestorePlan},
     report::RestoreReport,
@@ -466,6 +467,9 @@ pub(super) async fn run(
         &restore.history_sources,
         restore.consent_flags(),
     );
+    let (old_history_plan, old_history) =
+        Box::pin(old_history::plan(&restore, is_registry_running)).await?;
+    report.old_history = old_history_plan;
     report.show(args.output.json)?;
 
     // Unpacking leaves the site unchanged, so it needs none of the remaining steps.
@@ -495,8 +499,14 @@ pub(super) async fn run(
 
     // Install the settings before the data. Otherwise, after an interruption, `up` could start the
     // restored chain without its tokens.
-    if needs_settings && target.takes_saved_settings() {
+    let replaces_history_url = old_history
+        .as_ref()
+        .is_some_and(|delivery| delivery.changes_settings);
+    if (needs_settings || replaces_history_url) && target.takes_saved_settings() {
         (restore.startup, *settings) = restore_settings_into(&args.site.directory()?)?;
+        if let Some(delivery) = &old_history {
+            delivery.prepare(&args.site, &mut settings.sources)?;
+        }
         args.site.remember(&settings.sources)?;
     }
 
@@ -512,7 +522,9 @@ pub(super) async fn run(
 
     // The nodes can be sent the older blocks only while they run, so open the sources of those
     // blocks only if this command goes on to start the chain.
-    let history = target.starts_chain().then(|| deferred.open(&restore));
+    let history = target
+        .starts_chain()
+        .then(|| deferred.open(&restore, old_history));
     Ok(PreparedRestore {
         report,
         recovery_to_request: decision,

@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::{
     new_site::UnapprovedRestart,
+    old_history::OldHistoryPlan,
     plan::{DiskFlaw, RestoreProcedure, SurvivingDisk},
     planning::RestorePlan,
     repeat::EarlierChainRestart,
@@ -41,6 +42,9 @@ pub(super) struct RestoreReport {
     /// For a restart: the new epoch.
     #[serde(rename = "epoch")]
     new_epoch_after_restart: Option<Epoch>,
+    /// For a moved chain: what becomes of the blocks before its genesis.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) old_history: Option<OldHistoryPlan>,
     offline_keys: Option<OfflineKeys>,
     /// The files that the holders of offline keys must approve, if nothing else is missing.
     #[serde(rename = "to_approve", skip_serializing_if = "Option::is_none")]
@@ -180,6 +184,7 @@ impl RestoreReport {
             blocks_lost_from_archive: history.lost_from_archive(),
             earlier_restart_to_finish: plan.restart_to_finish,
             new_epoch_after_restart: plan.new_epoch,
+            old_history: None,
             offline_keys,
             restart_awaiting_approval: None,
             required_consent_flags: consent_flags,
@@ -200,6 +205,15 @@ impl RestoreReport {
             output::print(&self.text())?;
         }
         Ok(())
+    }
+
+    /// Repeats what the plan has left undone of the old history, so that it is not overlooked.
+    pub(super) fn warn_of_old_history(&self) {
+        if let Some(plan) = &self.old_history
+            && plan.is_left_to_operator()
+        {
+            output::note(&format!("warning: old history: {}", plan.message));
+        }
     }
 
     /// Returns the error of a failed restore unchanged. If only approvals are missing, first prints
@@ -342,6 +356,9 @@ impl RestoreReport {
         ];
         if let Some(history) = self.describe_incomplete_history() {
             lines.push(("History", history));
+        }
+        if let Some(plan) = &self.old_history {
+            lines.push(("Old history", plan.message.clone()));
         }
         if let Some(restart) = self.earlier_restart_to_finish {
             let text = format!(

@@ -219,6 +219,37 @@ pub(super) fn ensure_restored_file(
     Ok(file)
 }
 
+/// Gives the gateway a new value of a setting, in place of the user's and the saved one. Nodes keep
+/// a value of their own table. Makes `sources` use the site's restored file, and returns its path.
+///
+/// # Errors
+/// When the file cannot be written.
+pub(super) fn replace_for_services(
+    name: &str,
+    value: &str,
+    site: &SiteArgs,
+    sources: &mut SettingSources,
+) -> anyhow::Result<PathBuf> {
+    let mut draft = SettingsDraft {
+        entries: sources.portable_entries(),
+        ..SettingsDraft::default()
+    };
+    let of_gateway = (Some(Role::Gateway), name.to_owned());
+    draft.entries.entry(of_gateway).or_default();
+    for ((table, key), text) in &mut draft.entries {
+        if key == name && *table != Some(Role::Node) {
+            value.clone_into(text);
+        }
+    }
+
+    let directory = site.directory()?.join(RESTORED);
+    let file = directory.join(FILE);
+    draft.write(&directory)?;
+    sources.unset(name);
+    sources.config_file = Some(SettingsFile::read(&file)?);
+    Ok(file)
+}
+
 /// Writes the saved settings and their files to a directory that can be copied to other machines.
 ///
 /// # Errors

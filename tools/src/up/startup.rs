@@ -51,7 +51,7 @@ pub(crate) struct StartupOptions {
     standard_contracts: Option<String>,
     pub(super) is_detached: bool,
     pub(super) is_silent: bool,
-    pub(super) gateway_port: u16,
+    pub(crate) gateway_port: u16,
     pub(super) registry_port: u16,
     pub(super) startup_timeout: Duration,
     pub(super) liveness_timeout: Duration,

@@ -2,6 +2,7 @@
 
 mod completeness;
 mod dao;
+mod lost_machine;
 mod retiring;
 
 use std::{fs, slice};

@@ -208,11 +208,13 @@ fn mount_backup(variables: &mut BTreeMap<String, String>) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Has Compose mount the directory of `HISTORY_URL`, if it names one, at the same path.
+/// Has Compose mount the directory of `HISTORY_URL`, if it names one, at the same path. Docker
+/// would not start the gateway with a directory that is lost, so that is left to the gateway's warning.
 fn mount_history(variables: &mut BTreeMap<String, String>) {
     let directory = variables
         .get("HISTORY_URL")
         .and_then(|url| http_url::parse_directory(url))
+        .filter(|directory| directory.try_exists().unwrap_or(true))
         .unwrap_or_default();
     let directory = directory.display().to_string();
     variables.insert("AXOLOTL_HISTORY_DIR".to_owned(), directory);

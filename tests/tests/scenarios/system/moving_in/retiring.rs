@@ -24,7 +24,7 @@ impl Migration {
         )
     }
 
-    async fn check_copy_at(&self, gateway: &JsonRpcClient) -> anyhow::Result<()> {
+    pub(super) async fn check_copy_at(&self, gateway: &JsonRpcClient) -> anyhow::Result<()> {
         for (method, params, expected) in &self.recorded {
             let found = gateway.call(method, params.clone()).await;
             let is_right = match &found {
