@@ -70,7 +70,7 @@ pub(crate) enum GatewayWarning {
     #[error("the TLS certificate expired at {}, so clients refuse it; renew TLS_CERT_FILE (no restart needed)", format_rfc3339_seconds(*.0))]
     CertificateExpired(SystemTime),
     #[error(
-        "the source of old history {0}; calls for old blocks may fail. Check it, and HISTORY_URL"
+        "the source of old history {0}; calls for old blocks may fail. Check it, and HISTORY_URL. If it is lost, `axolotl restore SOURCE --old-history DIR` writes the backup's copy"
     )]
     History(HistoryFault),
     #[error(

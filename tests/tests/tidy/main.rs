@@ -335,6 +335,7 @@ const PACKAGES: [(&str, &[&str]); 47] = [
             "jsonrpc",
             "large-genesis",
             "ledger",
+            "old-chain",
             "registry",
             "registry-core",
             "registry-server",
