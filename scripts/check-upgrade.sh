@@ -11,7 +11,8 @@ usage() {
 Usage: ./scripts/check-upgrade.sh [--rate N] [--unraised] [--real tokens|public] OLD [NEW]
 
 Upgrades a loaded chain from OLD to NEW, and rolls it back. Each is a program, or a commit that
-build-release.sh builds. OLD must be release 0.7 or later. NEW defaults to this checkout's program.
+build-release.sh builds. OLD must be release 0.7 or later, and NEW 0.8 or later. NEW defaults to
+this checkout's program.
 
 The chain has four validators, a registry with an archive, two gateways and a follower. Both ways,
 the order is: the nodes one at a time, the registry with its archiver, each gateway, the follower.
@@ -24,10 +25,11 @@ It exits with 1, and prints the cause and the end of each log, unless:
   - Each program continues the archive with packs and base snapshots, and expires the other's bases.
   - Both programs verify the archive as each has left it. OLD restores the one that NEW has left,
     and both restore the last one, with every receipt.
+  - OLD verifies, restores and continues an archive that a single `backup` of NEW has begun.
   - With `--real public` from 0.7, NEW's `upgrade` first refuses a small chain whose gateway is
     open, and upgrades it with WITHOUT=tokens.
 
-It takes about three minutes, in namespaces and a temporary directory that end with it.
+It takes about four minutes, in namespaces and a temporary directory that end with it.
 
   --rate N    transfers a second, 1 to 100 (default: 5); gateways and follower get as many reads
   --unraised  use a chain that never raised oldest-release (default: a new chain of OLD)

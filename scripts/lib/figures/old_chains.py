@@ -133,7 +133,7 @@ def megabytes(directory: Path) -> float:
 
 def add_base(chain: Chain, archive: Path, password: Path) -> int:
     """Adds a base snapshot to an archive, packs the blocks up to it, and returns its height."""
-    # `backup` adds to a directory only if that holds an archive already.
+    # The figures are those of a continuous backup, which a restored chain continues.
     if not archive.exists():
         with chain.archiver(archive, password):
             until("a first base", lambda: (status().get("archive") or {}).get("height"), 0.1, BACKFILL_TIMEOUT_S)

@@ -67,6 +67,16 @@ class Run:
         self.await_archive(target, Listing.of(left.path))
         return left
 
+    def switch_archive(self, running: Release, begun: Copy) -> Copy:
+        """Makes the registry continue another archive. Returns the one that it leaves."""
+        with self.step(f"Make the {running.name} program continue the archive of that single run", running):
+            left = self.stop_archiving(running)
+            self.site.archive_name = begun.original.name
+            self.site.start_registry(running)
+
+        self.await_archive(running, Listing.of(begun.path))
+        return left
+
     def finish(self, running: Release) -> Copy:
         """Ends the load and destroys the site. Returns its archive."""
         say("Stop the load")
@@ -114,10 +124,7 @@ class Run:
         receipts = list(self.load.receipts)
         self.site.wait("the archive", lambda: archive.require_archived(block_of(receipts[-1])))
         self.site.kill_registry()
-
-        path = self.site.chain.directory / f"archive-with-{len(receipts)}-receipts"
-        shutil.copytree(self.site.archive, path)
-        return Copy(path, running, receipts)
+        return Copy.of(self.site.archive, running, receipts)
 
 
 def require_reached(access: Access, endpoint: Endpoint, receipt: Any) -> None:
@@ -149,12 +156,16 @@ def upgrade_and_roll_back(site: Site, load: Load, old: Release, new: Release) ->
     run = Run(site, load)
     run.start(old)
     run.move(old, new)
+    say("The new program begins another archive with a single run")
+    begun = archive.begin_with_single_run(site, new, list(load.receipts))
+
     # The rollback takes the same order, so that each process also meets the opposite mix.
     before_rollback = run.move(new, old)
-    last = run.finish(old)
+    after_rollback = run.switch_archive(old, begun)
+    continued = run.finish(old)
 
-    for copy, restorers in [(before_rollback, [old]), (last, [old, new])]:
-        subject = f"the archive that the {copy.writer.name} program has left"
+    for copy, restorers in [(before_rollback, [old]), (after_rollback, [old, new]), (begun, [old]), (continued, [old])]:
+        subject = f"`{copy.original.name}` as the {copy.writer.name} program has left it"
         for release in (old, new):
             say(f"The {release.name} program verifies {subject}")
             archive.verify(site, copy, release)

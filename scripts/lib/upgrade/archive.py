@@ -1,5 +1,6 @@
 """Checks of the archive: that a release continues it, and that releases verify and restore it."""
 
+import json
 import shutil
 from dataclasses import dataclass
 from pathlib import Path
@@ -8,7 +9,7 @@ from typing import Any
 from figures.chain import status
 from figures.client import require
 
-from .load import require_receipt
+from .load import block_of, require_receipt
 from .site import GATEWAYS, KEPT_BASES, Release, Site
 
 
@@ -31,8 +32,23 @@ class Copy:
     """The archive as one release has left it, and the receipts that it must hold."""
 
     path: Path
+    original: Path
     writer: Release
     receipts: list[Any]
+
+    @classmethod
+    def of(cls, archive: Path, writer: Release, receipts: list[Any]) -> "Copy":
+        path = archive.with_name(f"{archive.name}-with-{len(receipts)}-receipts")
+        shutil.copytree(archive, path)
+        return cls(path, archive, writer, receipts)
+
+
+def begin_with_single_run(site: Site, release: Release, receipts: list[Any]) -> Copy:
+    """Runs `backup` once into a new directory, without a password, as a schedule does."""
+    directory = site.chain.directory / "scheduled"
+    height = json.loads(site.administer(release, "backup", directory, "--json"))["height"]
+    require(Listing.of(directory).bases, "the backup is no archive")
+    return Copy.of(directory, release, [receipt for receipt in receipts if block_of(receipt) <= height])
 
 
 def require_continued(archive: Path, inherited: Listing) -> None:
@@ -56,13 +72,13 @@ def verify(site: Site, copy: Copy, release: Release) -> None:
 def restore(site: Site, copy: Copy, release: Release) -> None:
     """Restores into the site's empty home, checks every receipt, and destroys the chain again."""
     # A restored chain writes a new timeline to its source, which the next restore would prefer.
-    shutil.rmtree(site.archive)
-    shutil.copytree(copy.path, site.archive)
+    shutil.rmtree(copy.original)
+    shutil.copytree(copy.path, copy.original)
 
     # The backup lacks the settings of gateways that were started by hand. These have none.
     new_site = ("--config", "/dev/null", "--nodes", 1)
     consents = ("--old-site-is-off", "--accept-data-loss")
-    site.run(release, "restore", site.archive, "--password-file", site.password, *new_site, *consents)
+    site.run(release, "restore", copy.original, "--password-file", site.password, *new_site, *consents)
     site.require_only(release)
 
     for receipt in copy.receipts:

@@ -74,10 +74,12 @@ class Site:
     is_unraised: bool
     access: Access
     services: dict[str, subprocess.Popen[bytes]] = field(default_factory=dict)
+    # The next registry's BACKUP_URL, in the chain's directory.
+    archive_name: str = "archive"
 
     @property
     def archive(self) -> Path:
-        return self.chain.directory / "archive"
+        return self.chain.directory / self.archive_name
 
     @property
     def password(self) -> Path:

@@ -362,7 +362,7 @@ pub(super) async fn back_up(site: &Site, registry: usize) -> anyhow::Result<()> 
         ))
         .await?;
     site.shell
-        .run("axolotl backup verify $(ls -d backups/* | tail -1) --password-file token")
+        .run("axolotl backup verify backups --password-file token")
         .await?;
     ensure!(
         site.status().await?.newest_verified_backup != before,

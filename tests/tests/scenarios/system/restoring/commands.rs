@@ -12,6 +12,7 @@
 //! | `past` | ages the chain before the first step |
 //! | `managed`, `by_hand`, `handovers`, `governance`, `storage` | perform the steps on a chain that lives |
 //! | `restores`, `restarts`, `second_site`, `old_machines`, `successor` | perform the disasters, and what follows them |
+//! | `endings`, `schedules` | draw and perform the disasters of backups with which some runs end |
 //! | `ledger`, `inventory`, `consent` | list receipts, copies, and the losses that were accepted |
 //! | `laws`, `oracle`, `head`, `rehearsal` | state the laws, and check them on the chain, its gateway and its archive |
 //!
@@ -21,6 +22,7 @@
 mod by_hand;
 mod consent;
 mod deployment;
+mod endings;
 mod governance;
 mod handovers;
 mod head;
@@ -37,29 +39,56 @@ mod rehearsal;
 mod request;
 mod restarts;
 mod restores;
+mod schedules;
 mod second_site;
 mod steps;
 mod storage;
 mod successor;
 mod world;
 
-use anyhow::Context;
-use axolotl_tests::Dice;
+use anyhow::{Context, ensure};
+use axolotl_tests::{Dice, cluster::START};
 
-use self::{deployment::Deployment, steps::Step, world::World};
+use self::{deployment::Deployment, endings::Ending, steps::Step, storage::Writer, world::World};
 
 /// Steps of one run. With more, a seed takes over two minutes.
 const STEPS: usize = 4;
 
 async fn play(mut dice: Dice) -> anyhow::Result<()> {
+    let mut ending_dice = dice.fork();
+    let ending = Ending::draw(&mut ending_dice);
     let mut world = World::new(Deployment::draw(&mut dice.split()))?;
     steps::set_up(&mut world, &mut dice.split()).await?;
-    Box::pin(take_steps(&mut world, &mut dice)).await?;
+
+    if !Box::pin(take_steps(&mut world, &mut dice)).await? {
+        world.site.host.note("the chain does not come back");
+        rehearsal::check_all(&world).await?;
+    } else if let Some(ending) = ending.filter(|ending| ending.is_possible(&world)) {
+        rehearsal::check_all(&world).await?;
+        ending.perform(&mut world, &mut ending_dice).await?;
+    } else {
+        Box::pin(steps::finish(&mut world, &mut dice.split())).await?;
+    }
 
     world.false_report.take().map_or(Ok(()), Err)
 }
 
-async fn take_steps(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
+/// Plays only an ending, on a young chain of one validator.
+async fn play_ending(ending: Ending) -> anyhow::Result<()> {
+    let mut dice = Dice::new("commands");
+    let mut world = World::new(Deployment::simplest())?;
+    Box::pin(managed::create(&mut world, &mut dice)).await?;
+    ensure!(steps::await_service(&mut world, START).await?, "no chain");
+    let genesis = format!("{}/genesis.json", machine::disk_of("node1"));
+    world.site.host.copy(&genesis, "genesis.json")?;
+
+    let is_complete = ending.perform(&mut world, &mut dice).await?;
+    ensure!(is_complete, "{ending:?} has stopped early");
+    world.false_report.take().map_or(Ok(()), Err)
+}
+
+/// Returns whether the chain takes transactions after the last step.
+async fn take_steps(world: &mut World, dice: &mut Dice) -> anyhow::Result<bool> {
     let mut previous = None;
     for number in 1..=STEPS {
         let mut dice = dice.split();
@@ -73,12 +102,10 @@ async fn take_steps(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
         // The operator does not always notice an outage before typing the next command.
         let waits_for_chain = number == STEPS || !dice.one_in(4);
         if waits_for_chain && !steps::resume_service(world, &mut dice).await? {
-            world.site.host.note("the chain does not come back");
-            return rehearsal::check_all(world).await;
+            return Ok(false);
         }
     }
-
-    steps::finish(world, &mut dice.split()).await
+    Ok(true)
 }
 
 /// Plays this seed, unless `AXOLOTL_SEED` names another.
@@ -123,4 +150,21 @@ async fn the_validator_stops_while_its_successor_starts() -> anyhow::Result<()> 
 #[tokio::test]
 async fn owners_found_a_successor_after_the_first_states_have_expired() -> anyhow::Result<()> {
     search(33).await
+}
+
+#[tokio::test]
+async fn two_sites_schedules_share_a_directory() -> anyhow::Result<()> {
+    let writers = [Writer::SCHEDULE, Writer::OLD, Writer::SCHEDULE];
+    Box::pin(play_ending(Ending::TwoSchedules(writers))).await
+}
+
+#[tokio::test]
+async fn old_single_backups_lie_beside_an_archive() -> anyhow::Result<()> {
+    let writers = [Writer::OLD, Writer::SCHEDULE, Writer::OLD_STATE_ONLY];
+    Box::pin(play_ending(Ending::SinglesBesideArchive(writers))).await
+}
+
+#[tokio::test]
+async fn a_moved_chain_loses_its_machine() -> anyhow::Result<()> {
+    Box::pin(play_ending(Ending::MovedChainIsLost)).await
 }

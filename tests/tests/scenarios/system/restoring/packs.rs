@@ -25,6 +25,7 @@ use super::{
     bad_archives::{files_in, heights_of},
     lose_site,
 };
+use crate::system::backups::single::Holds;
 
 const BLOCKS: u64 = 20;
 const VERIFY: &str = "backup verify archive --password-file pass";
@@ -211,7 +212,7 @@ async fn a_repeated_restore_finishes_the_history_of_a_single_backup() -> anyhow:
     let shell = Shell::new()?;
     let gateway = shell.up("", "--nodes 1").await?;
     let history = write_history(&gateway).await?;
-    shell.run("backup backups").await?;
+    shell.single_backup("backups", Holds::AllBlocks).await?;
     lose_site(&shell).await?;
     let restore = "restore backups --password-file pass";
     interrupt(&shell, restore, &gateway).await?;
@@ -290,9 +291,9 @@ async fn backup_start_over_accepts_leftovers_in_an_emptied_archive_but_refuses_a
 async fn the_keep_flag_frees_a_full_backup_disk_and_unusable_passwords_or_credentials_are_reported()
 -> anyhow::Result<()> {
     let shell = Shell::new()?;
-    let disk = Tmpfs::mount(shell.path("backups"), "1m")?;
+    let disk = Tmpfs::mount(shell.path("backups"), "512k")?;
     load::transact(&shell.up("", "--nodes 1").await?, 0, START).await?;
-    for _ in 0..8 {
+    for _ in 0..10 {
         shell.run("backup backups").await?;
     }
     ensure!(fs::write(disk.0.join("ballast"), vec![1; 2 << 20]).is_err());
@@ -300,12 +301,11 @@ async fn the_keep_flag_frees_a_full_backup_disk_and_unusable_passwords_or_creden
         .refuses("backup backups", "the disk is nearly full")
         .await?;
     shell.run("backup backups --keep 1").await?;
-    ensure!(
-        shell.json("backup list backups").await?["backups"]
-            .as_array()
-            .map(Vec::len)
-            == Some(1)
-    );
+    let bases = files_in(&disk.0.join("bases"))?;
+    ensure!(bases.len() == 2, "not one base: {:?}", bases.keys());
+    shell
+        .run("backup verify backups --password-file pass")
+        .await?;
 
     fs::write(shell.path("pem"), "-----BEGIN PRIVATE KEY-----\nsecret\n")?;
     shell

@@ -13,6 +13,7 @@ use super::{
     kill_all_but, lose_site, number,
     packs::{interrupt, packed, write_history},
 };
+use crate::system::backups::single::Holds;
 
 /// A restore watches the archive for as long as an idle chain takes to make a block.
 const QUICK_BLOCKS: &str = "EMPTY_BLOCK_INTERVAL=1s";
@@ -124,7 +125,7 @@ async fn repeating_a_restore_with_no_start_signs_no_second_chain_restart_without
     let shell = Shell::new()?;
     let gateway = shell.up(QUICK_BLOCKS, "--nodes 1").await?;
     load::transact(&gateway, 0, START).await?;
-    shell.run("backup backups --password-file pass").await?;
+    shell.single_backup("backups", Holds::AllBlocks).await?;
     lose_site(&shell).await?;
 
     let restore = format!("{RESTORE_SINGLE} --no-start {CONSENTS}");
@@ -189,8 +190,7 @@ async fn archived_heights_with_no_epoch_number_left_for_a_restart_are_flagged_an
         .up(&format!("{TO_DIRECTORY} {QUICK_BLOCKS}"), "--nodes 1")
         .await?;
     shell.archive_transfer(&gateway).await?;
-    let backup = shell.json("backup backups --password-file pass").await?;
-    let backup = backup["path"].as_str().context("no path")?;
+    let backup = shell.single_backup("backups", Holds::AllBlocks).await?.path;
     lose_site(&shell).await?;
 
     // Archives that release 0.6 restored twice are at this epoch too.
@@ -261,7 +261,7 @@ async fn lose_site_with_both_backups(shell: &Shell) -> anyhow::Result<JsonRpcCli
     let settings = format!("{TO_DIRECTORY} {QUICK_BLOCKS}");
     let gateway = shell.up(&settings, "--nodes 1").await?;
     shell.archive_transfer(&gateway).await?;
-    shell.run("backup backups --password-file pass").await?;
+    shell.single_backup("backups", Holds::AllBlocks).await?;
     lose_site(shell).await?;
     Ok(gateway)
 }

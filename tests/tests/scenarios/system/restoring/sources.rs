@@ -1,8 +1,8 @@
 //! Old blocks that survive on another disk or backup than the one with the last block.
 
-use std::{fs, path::PathBuf};
+use std::fs;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use axolotl_client::json_rpc::JsonRpcClient;
 use axolotl_common::registry_api::RuntimeInfo;
 use axolotl_tests::{
@@ -20,24 +20,18 @@ use super::{
     packs::{interrupt, write_history},
     voters,
 };
+use crate::system::backups::single::Holds;
 
-const BACK_UP: &str = "backup backups --password-file pass";
-
-/// Returns the single backups in `backups`, the oldest first.
-fn backups(shell: &Shell) -> anyhow::Result<Vec<PathBuf>> {
-    let entries = fs::read_dir(shell.path("backups"))?.flatten();
-    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
-    paths.retain(|path| path.join("manifest.json").exists());
-    paths.sort();
-    Ok(paths)
-}
+const SCHEDULE: &str = "backup backups --password-file pass --keep 1";
 
 /// Makes the disk `name` with the state of the chain's last block and no older one, as a follower
 /// has it that has just joined.
 async fn disk_without_history(shell: &Shell, name: &str) -> anyhow::Result<()> {
-    let line = format!("backup {name}-backup --password-file pass --state-only");
-    let backup = shell.json(&line).await?;
-    let path = backup["path"].as_str().context("no path")?;
+    let directory = format!("{name}-backup");
+    let path = shell
+        .single_backup(&directory, Holds::StateOnly)
+        .await?
+        .path;
     let import = format!("--genesis {path}/genesis.json --data-dir {name} {path}/chain.snapshot");
     shell.run(&format!("snapshot import {import}")).await?;
     Ok(())
@@ -120,7 +114,7 @@ async fn blocks_that_survive_below_a_gap_fail_the_check() -> anyhow::Result<()> 
     let shell = Shell::new()?;
     let gateway = start(&shell).await?;
     let history = write_history(&gateway).await?;
-    shell.run(BACK_UP).await?;
+    shell.single_backup("backups", Holds::AllBlocks).await?;
     for _ in 0..3 {
         load::transact(&gateway, 0, START).await?;
     }
@@ -147,9 +141,7 @@ async fn backup_retention_does_not_delete_the_backup_that_is_being_restored() ->
     for _ in 0..3 {
         load::transact(&gateway, 0, START).await?;
     }
-    shell
-        .run("backup state --password-file pass --state-only")
-        .await?;
+    shell.single_backup("state", Holds::StateOnly).await?;
     lose_site(&shell).await?;
     shell
         .run(&format!("restore state --password-file pass {CONSENTS}"))
@@ -157,14 +149,14 @@ async fn backup_retention_does_not_delete_the_backup_that_is_being_restored() ->
 
     // No backup of this chain starts at its first block any more.
     let history = write_history(&gateway).await?;
-    shell.run(&format!("{BACK_UP} --keep 1")).await?;
-    let source = backups(&shell)?.remove(0);
+    let source = shell.single_backup("backups", Holds::AllBlocks).await?;
+    let source = shell.path(&source.path);
     lose_site(&shell).await?;
     interrupt(&shell, "restore backups --password-file pass", &gateway).await?;
-    shell.run(&format!("{BACK_UP} --keep 1")).await?;
+    shell.run(SCHEDULE).await?;
     ensure!(source.exists(), "the last copy of the old blocks is gone");
 
-    // The site is lost again. The newest backup has the state, and the spared one the old blocks.
+    // The site is lost again. The archive has the state, and the single backup the old blocks.
     lose_site(&shell).await?;
     let restore = format!("BACKFILL_RATE=1000 restore backups --password-file pass {CONSENTS}");
     shell.run(&restore).await?;
@@ -173,8 +165,14 @@ async fn backup_retention_does_not_delete_the_backup_that_is_being_restored() ->
     })
     .await?;
 
-    shell.run(&format!("{BACK_UP} --keep 1")).await?;
-    ensure!(backups(&shell)?.len() == 1, "covered backups stay");
+    shell.run(SCHEDULE).await?;
+    ensure!(source.exists(), "a single backup is deleted");
+
+    // By now the archive has every block of the single backup.
+    lose_site(&shell).await?;
+    fs::remove_dir_all(source)?;
+    shell.run(&restore).await?;
+    history.check(&gateway).await?;
     shell.0.finish().await
 }
 

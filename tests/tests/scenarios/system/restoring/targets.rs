@@ -11,6 +11,7 @@ use super::{
     packs::{interrupt, packed, write_history},
     signers::create_claims,
 };
+use crate::system::backups::single::Holds;
 
 /// Returns how many blocks below its head a stopped node holds.
 async fn older_blocks(shell: &Shell, data: &str) -> anyhow::Result<u64> {
@@ -58,7 +59,7 @@ async fn volume_claims_get_their_history_from_the_archiver_or_the_registrys_read
     const ALONE: &str = "GENESIS_NODES=1 MIN_NODES=1 BACKUP_PASSWORD_FILE=pass";
     let shell = Shell::new()?;
     let history = write_history(&shell.up("", "--nodes 1").await?).await?;
-    shell.run("backup backups").await?;
+    shell.single_backup("backups", Holds::AllBlocks).await?;
     lose_site(&shell).await?;
     let older = through_claims(&shell, &format!("{ALONE} restore backups")).await?;
     ensure!(older == 0, "{older} blocks were copied first");

@@ -19,6 +19,7 @@ use axolotl_tests::{
 
 use self::story::{DiskLoss, Era, Story};
 use super::{super::is_data_of, CONSENTS, Site, TO_DIRECTORY, advice, voters, warns};
+use crate::system::backups::single::Holds;
 
 /// A story that is being played.
 struct Play {
@@ -57,9 +58,7 @@ impl Play {
     /// Restarts the chain from a snapshot of its state, so that no node has the first blocks.
     async fn drop_history(&mut self) -> anyhow::Result<()> {
         let shell = &self.site.shell;
-        shell
-            .run("backup state --state-only --password-file pass")
-            .await?;
+        shell.single_backup("state", Holds::StateOnly).await?;
         self.site.cut_power().await?;
         fs::remove_dir_all(shell.path("chain"))?;
         shell

@@ -38,7 +38,11 @@ impl Consent {
                 return request.reads_archive(world) && !has_disowned;
             }
             let is_disk = holder.is_in("chain/nodes") || request.disks.contains(&holder.path);
-            (is_disk && !world.has_damaged_disk) || request.source.as_ref() == Some(&holder.path)
+            (is_disk && !world.has_damaged_disk)
+                || request
+                    .source
+                    .as_ref()
+                    .is_some_and(|source| holder.is_in(source))
         };
         let named = sources.iter().filter(can_supply_last_block);
         let reach = copies(named, &site.line, &world.ledger)

@@ -79,6 +79,22 @@ impl Deployment {
         }
     }
 
+    /// Returns one validator of `axolotl up`, without a continuous backup.
+    pub(super) fn simplest() -> Self {
+        Self {
+            launcher: Launcher::Up,
+            validators: 1,
+            origin: Origin::default(),
+            raises_oldest_release: false,
+            has_appointed_registry: false,
+            rotates_token: false,
+            archiving: None,
+            has_follower: false,
+            lacks_first_blocks: false,
+            is_throttled: false,
+        }
+    }
+
     /// Returns the number of each seat's owner.
     pub(super) fn seat_owners(&self) -> Vec<Option<usize>> {
         let has_owners = self.launcher == Launcher::Owners;

@@ -183,6 +183,6 @@ pub(super) async fn appoint_registry(world: &mut World) -> anyhow::Result<bool> 
     }
 
     // No restore may undo the appointment, so the earlier backups cannot restart the chain.
-    storage::back_up(world, "", None).await?;
+    storage::back_up(world, storage::Writer::OLD, None).await?;
     Ok(true)
 }

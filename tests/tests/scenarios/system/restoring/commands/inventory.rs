@@ -1,4 +1,4 @@
-//! Lists the copies of blocks on disks, in single backups and in the archive, from their files.
+//! Lists the copies of blocks on disks, in single backups and in archives, from their files.
 
 use std::{
     collections::BTreeMap,
@@ -14,7 +14,7 @@ use axolotl_common::{
 use super::{
     host::{Host, OFFSITE},
     ledger::Ledger,
-    world::{ARCHIVE, World},
+    world::{ARCHIVE, BACKUPS, World},
 };
 
 /// The blocks of a holder, and what shows to which chain they belong.
@@ -105,6 +105,8 @@ pub(super) fn take(world: &World) -> Vec<Holder> {
             contents: Contents::Backup(backup.line.clone(), blocks),
         });
     }
+
+    holders.extend(objects_in(host, BACKUPS));
 
     // Damage to one object can make others useless, as that to the key does.
     holders.extend(objects_in(host, ARCHIVE).into_iter().map(|object| Holder {

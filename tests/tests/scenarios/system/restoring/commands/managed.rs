@@ -47,7 +47,7 @@ pub(super) async fn create(world: &mut World, dice: &mut Dice) -> anyhow::Result
 
     ensure!(steps::await_service(world, START).await?, "no chain");
     ensure!(oracle::transfer(world, 2).await?, "the new chain is stuck");
-    storage::back_up(world, "--state-only", None).await?;
+    storage::back_up(world, storage::Writer::OLD_STATE_ONLY, None).await?;
     let state = world.backups.last().context("no backup")?.path.clone();
     restores::lose_home(world).await?;
 

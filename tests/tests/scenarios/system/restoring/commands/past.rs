@@ -72,7 +72,7 @@ pub(super) async fn prepare(world: &mut World, dice: &mut Dice) -> anyhow::Resul
     make_blocks(world, founder).await?;
 
     // The backup also brings a checkpoint forward, without which a successor executes every block.
-    storage::back_up(world, "", None).await?;
+    storage::back_up(world, storage::Writer::OLD, None).await?;
 
     for (index, founder) in founders.iter().enumerate() {
         handovers::replace(world, founder, dice).await?;

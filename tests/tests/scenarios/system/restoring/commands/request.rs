@@ -6,7 +6,7 @@ use axolotl_tests::Dice;
 
 use super::{
     super::CONSENTS,
-    inventory::disks_in,
+    inventory::{disks_in, objects_in},
     world::{ARCHIVE, BACKUPS, DISKS, World},
 };
 
@@ -108,6 +108,8 @@ impl Request {
         if self.source.as_deref() == Some(BACKUPS) {
             let backups = world.existing_backups();
             sources.extend(backups.iter().map(|backup| backup.path.clone()));
+            let packs = objects_in(&world.site.host, BACKUPS);
+            sources.extend(packs.into_iter().map(|pack| pack.path));
         } else {
             sources.extend(self.source.clone());
         }

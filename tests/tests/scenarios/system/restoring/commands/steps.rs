@@ -9,7 +9,9 @@ use super::{
     by_hand,
     deployment::{FAST_BACKFILL, Launcher},
     governance, handovers, managed, old_machines, oracle, past, rehearsal, restarts, restores,
-    second_site, storage, successor,
+    second_site,
+    storage::{self, Writer},
+    successor::{self, Fate},
     world::World,
 };
 
@@ -169,7 +171,7 @@ pub(super) async fn set_up(world: &mut World, dice: &mut Dice) -> anyhow::Result
 
     oracle::transfer(world, 2).await?;
     if world.deployment.archiving.is_none() || dice.one_in(2) {
-        storage::back_up(world, "--keep 1", None).await?;
+        storage::back_up(world, Writer::OLD, None).await?;
     }
 
     managed::start_follower(world, dice).await?;
@@ -228,7 +230,8 @@ pub(super) async fn finish(world: &mut World, dice: &mut Dice) -> anyhow::Result
     }
 
     rehearsal::check_all(world).await?;
-    Box::pin(successor::found(world, dice)).await
+    Box::pin(successor::found(world, Fate::Runs, dice)).await?;
+    Ok(())
 }
 
 /// Reboots, which shows what only a running command still held, and restores from the archive.

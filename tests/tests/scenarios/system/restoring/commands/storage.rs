@@ -13,10 +13,11 @@ use super::{
     oracle, rehearsal,
     world::{ARCHIVE, ArchiveHistory, BACKUPS, DISKS, SingleBackup, World},
 };
+use crate::system::backups::single::{self, Holds};
 
 /// Time for a working archiver to catch up. One that does not work is no reason to stop a run.
 const ARCHIVER_TIMEOUT: Duration = Duration::from_secs(12);
-/// About as long as a single backup takes.
+/// About as long as a scheduled backup takes.
 const BACKUP_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Deserialize)]
@@ -25,23 +26,68 @@ struct Manifest {
     oldest_block: Height,
 }
 
-/// Runs `axolotl backup` with these flags, and adds the new backup to the list.
+/// What adds a backup to [`BACKUPS`].
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Writer {
+    /// Release 0.7, which wrote single backups.
+    Old(Holds),
+    /// `axolotl backup` with these flags.
+    Command(&'static str),
+}
+
+impl Writer {
+    pub(super) const OLD: Self = Self::Old(Holds::AllBlocks);
+    pub(super) const OLD_STATE_ONLY: Self = Self::Old(Holds::StateOnly);
+    pub(super) const SCHEDULE: Self = Self::Command("--keep 1");
+
+    pub(super) fn draw(dice: &mut Dice) -> Self {
+        dice.weighted(&[
+            (Self::OLD, 3),
+            (Self::OLD_STATE_ONLY, 1),
+            (Self::SCHEDULE, 4),
+        ])
+    }
+}
+
+/// Writes a single backup that is dated after all others; returns whether it could.
+async fn write_single(world: &World, holds: Holds) -> bool {
+    let host = &world.site.host;
+    let [registry, password, directory] =
+        ["chain/registry", "pass", BACKUPS].map(|name| host.path(name));
+    let time = format!("2026-01-01T00:{:02}:00Z", world.backups.len());
+
+    host.note(&format!("release 0.7 takes a single backup: {holds:?}"));
+    let written = single::write(&registry, &password, &directory, &time, holds).await;
+    written
+        .inspect_err(|error| host.note(&format!("{error:#}")))
+        .is_ok()
+}
+
+/// Takes a backup, and adds any new single backup to the list. Returns whether it succeeded. A
+/// command is first killed after `interruption`, and then repeated.
 pub(super) async fn back_up(
     world: &mut World,
-    flags: &str,
+    writer: Writer,
     interruption: Option<Duration>,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<bool> {
     let was_observed = oracle::observe(world).await?;
     let line = world.site.line.clone();
     let earlier = world.site.host.list(BACKUPS);
 
-    let command = format!("backup {BACKUPS} --password-file pass --cpu-percent 100 {flags}");
-    if let Some(moment) = interruption {
-        let job = world.site.host.start_command(&command)?;
-        wait::span(moment).await;
-        world.site.host.end(&job, Signal::KILL).await?;
-    }
-    world.site.host.attempt(&command).await?;
+    let mut has_succeeded = match writer {
+        Writer::Old(holds) => write_single(world, holds).await,
+        Writer::Command(flags) => {
+            let host = &mut world.site.host;
+            let command =
+                format!("backup {BACKUPS} --password-file pass --cpu-percent 100 {flags}");
+            if let Some(moment) = interruption {
+                let job = host.start_command(&command)?;
+                wait::span(moment).await;
+                host.end(&job, Signal::KILL).await?;
+            }
+            host.attempt(&command).await?.succeeded
+        }
+    };
 
     // While a restore replaces the chain, it is unknown which of the two was backed up.
     let is_line_known = was_observed && oracle::observe(world).await? && world.site.line == line;
@@ -54,6 +100,7 @@ pub(super) async fn back_up(
         if !is_line_known {
             host.remove(&path)?;
             world.last_inventory.clear();
+            has_succeeded = false;
             continue;
         }
 
@@ -71,10 +118,11 @@ pub(super) async fn back_up(
             is_damaged: false,
         });
     }
-    Ok(())
+    Ok(has_succeeded)
 }
 
-/// Takes a single backup as a schedule does, whatever else goes on.
+/// Takes a backup as a schedule does, whatever else goes on. The same schedule of release 0.7 runs
+/// before or after it.
 pub(super) async fn scheduled_backup(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
     let flags = dice.weighted(&[
         ("--keep 1", 6),
@@ -83,13 +131,17 @@ pub(super) async fn scheduled_backup(world: &mut World, dice: &mut Dice) -> anyh
         ("", 1),
     ]);
     let interruption = dice.one_in(5).then(|| dice.moment(BACKUP_TIME));
-    if flags.is_empty() || !dice.one_in(8) {
-        return back_up(world, flags, interruption).await;
-    }
 
-    // Last copies may go with this flag. The receipts in them must still not become `null`.
-    back_up(world, &format!("{flags} --force"), interruption).await?;
-    world.last_inventory.clear();
+    let old = if flags.contains("--state-only") {
+        Writer::OLD_STATE_ONLY
+    } else {
+        Writer::OLD
+    };
+    let mut writers = [old, Writer::Command(flags)];
+    dice.shuffle(&mut writers);
+    for writer in writers {
+        back_up(world, writer, interruption).await?;
+    }
     Ok(())
 }
 

@@ -7,27 +7,38 @@ use axolotl_tests::{Acknowledged, Dice, checks, cluster::START, load, processes:
 use serde_json::json;
 
 use super::{
-    super::kill_all_but,
+    super::{COMMAND, CONSENTS, kill_all_but},
     by_hand,
     deployment::{FAST_BACKFILL, Launcher, NODE_SETTINGS},
     laws::Law,
-    oracle,
+    oracle, restores,
     world::World,
 };
 
 const TEMPLATE: &str = "offsite/successor.json";
 const HISTORY: &str = "offsite/history";
+const SUCCESSOR_ARCHIVE: &str = "offsite/successor-archive";
+
+/// What happens to a successor once it runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fate {
+    Runs,
+    /// Only its archive survives: neither its home, nor its copy of the old history.
+    LosesMachine,
+}
 
 /// Freezes the chain beside a spare or observer, and continues it from that node on another host.
-pub(super) async fn found(world: &mut World, dice: &mut Dice) -> anyhow::Result<()> {
+/// Returns whether there was such a node.
+pub(super) async fn found(world: &mut World, fate: Fate, dice: &mut Dice) -> anyhow::Result<bool> {
     world.site.host.note("LAST STEP: a successor is founded");
     let Some(index) = freeze(world).await? else {
         world.site.host.note("no node has all blocks");
-        return Ok(());
+        return Ok(false);
     };
 
-    let outcome = Box::pin(follow_manual(world, index, dice)).await;
-    outcome.map_err(|error| Law::ManualWorks.broken(&format!("{error:#}")))
+    let outcome = Box::pin(follow_manual(world, index, fate, dice)).await;
+    outcome.map_err(|error| Law::ManualWorks.broken(&format!("{error:#}")))?;
+    Ok(true)
 }
 
 /// Starts the old node, and stops all else. Returns its index, unless it fails to catch up.
@@ -75,13 +86,18 @@ async fn has_all_blocks(node: &JsonRpcClient) -> anyhow::Result<bool> {
     Ok(origin.is_history_complete(status.oldest_block))
 }
 
-async fn follow_manual(world: &mut World, index: usize, dice: &mut Dice) -> anyhow::Result<()> {
+async fn follow_manual(
+    world: &mut World,
+    index: usize,
+    fate: Fate,
+    dice: &mut Dice,
+) -> anyhow::Result<()> {
     let host = &mut world.site.host;
     let old_node = &world.site.machines[index];
     let sender = SigningAccount::dev(0).address();
     let balance = old_node.client.balance(sender).await?;
 
-    let reads_node = !dice.one_in(4);
+    let reads_node = !dice.one_in(4) || fate == Fate::LosesMachine;
     let source = if reads_node {
         format!("--from-rpc {} --history {HISTORY}", old_node.client.url())
     } else {
@@ -105,7 +121,19 @@ async fn follow_manual(world: &mut World, index: usize, dice: &mut Dice) -> anyh
     };
     let host = &world.site.host;
     let up = format!("{history} up --detach --silent --nodes 1 --genesis {TEMPLATE}");
-    host.require(&up).await?;
+    if fate == Fate::LosesMachine {
+        // Only a chain with a drawn origin lacks a part of its old history.
+        let has_origin = world.deployment.origin.height().0 > 0;
+        let waiver = if has_origin {
+            "WITHOUT=old-history"
+        } else {
+            ""
+        };
+        let backup = format!("BACKUP_URL={SUCCESSOR_ARCHIVE} BACKUP_PASSWORD_FILE=pass");
+        host.shell.run(&format!("{waiver} {backup} {up}")).await?;
+    } else {
+        host.require(&up).await?;
+    }
 
     let gateway = &host.gateway;
     let origin = checks::origin(gateway).await?;
@@ -115,7 +143,37 @@ async fn follow_manual(world: &mut World, index: usize, dice: &mut Dice) -> anyh
         "the state differs"
     );
     load::transact(gateway, 0, START).await?;
-    check_old_receipts(gateway, &receipts).await
+    check_old_receipts(gateway, &receipts).await?;
+
+    if fate == Fate::LosesMachine {
+        Box::pin(lose_machine(world, receipts)).await?;
+    }
+    Ok(())
+}
+
+/// Loses the successor's machine as soon as its backup is reported as complete, and restores it.
+async fn lose_machine(world: &mut World, mut receipts: Vec<Acknowledged>) -> anyhow::Result<()> {
+    let source = format!("{SUCCESSOR_ARCHIVE} --password-file pass");
+    let host = &world.site.host;
+    receipts.push(host.shell.archive_transfer(&host.gateway).await?);
+    wait::until("a complete backup", COMMAND, async || {
+        host.shell.run("status --check").await?;
+        host.shell.run(&format!("backup verify {source}")).await
+    })
+    .await?;
+
+    restores::lose_home(world).await?;
+    let host = &world.site.host;
+    host.remove(HISTORY)?;
+    let restore = format!("restore {source} {CONSENTS}");
+    host.shell.run(&restore).await?;
+
+    let served = wait::until("the old receipts", START, async || {
+        check_old_receipts(&host.gateway, &receipts).await
+    });
+    served
+        .await
+        .map_err(|error| Law::RestorableRestores.broken(&format!("{error:#}")))
 }
 
 async fn check_old_receipts(

@@ -13,6 +13,7 @@ use super::{
 };
 
 pub(super) const ARCHIVE: &str = "offsite/archive";
+/// Old single backups, and the archive of a schedule.
 pub(super) const BACKUPS: &str = "offsite/backups";
 /// Copies of data directories, and homes that were moved away.
 pub(super) const DISKS: &str = "offsite/disks";
