@@ -33,17 +33,21 @@ use tokio::{
 
 use self::shell::{COMMAND, Shell};
 
-/// Returns the names in a directory of backups beside its lock, sorted.
-fn listed(directory: &Path) -> anyhow::Result<Vec<String>> {
-    let names = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name().display().to_string()));
-    let mut names = names.collect::<anyhow::Result<Vec<String>>>()?;
-    names.retain(|name| name != ".axolotl-lock");
+/// Returns the names in a directory, sorted; none if it does not exist.
+fn listed(directory: &Path) -> Vec<String> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let mut names = Vec::from_iter(entries.map(|entry| entry.file_name().display().to_string()));
     names.sort();
-    Ok(names)
+    names
 }
 
-fn path_of(backup: &Value) -> anyhow::Result<&str> {
-    backup["path"].as_str().context("no path")
+/// Returns the IDs of an archive's complete base snapshots.
+fn bases(archive: &Path) -> Vec<String> {
+    let names = listed(&archive.join("bases"));
+    let ids = names
+        .iter()
+        .filter_map(|name| name.strip_suffix(".json.age"));
+    ids.map(str::to_owned).collect()
 }
 
 /// Returns the hash and the state root of a block.
@@ -56,7 +60,7 @@ async fn roots(node: &JsonRpcClient, height: u64) -> anyhow::Result<[Value; 2]> 
     Ok(["hash", "stateRoot"].map(|field| block[field].clone()))
 }
 
-/// Checks that a backup holds no secret key of a node or of the authority, in text or in binary.
+/// Checks that an unpacked backup holds no secret key of a node or of the authority, in text or in binary.
 fn check_no_keys(backup: &Path, home: &Path) -> anyhow::Result<()> {
     let mut keys: Vec<PathBuf> = vec![home.join("registry/authority_key")];
     for node in fs::read_dir(home.join("nodes"))? {
@@ -64,23 +68,14 @@ fn check_no_keys(backup: &Path, home: &Path) -> anyhow::Result<()> {
         keys.extend(key.exists().then_some(key));
     }
     ensure!(keys.len() > 4, "{keys:?}");
-    let files = listed(backup)?;
-    ensure!(
-        files
-            == [
-                "chain.snapshot",
-                "genesis.json",
-                "manifest.json",
-                "registry.backup"
-            ]
-    );
+    let files = ["chain.snapshot", "genesis.json", "registry.backup"];
     for key in keys {
         let seed = axolotl_common::key_file::read(&fs::read_to_string(&key)?, None)?.seed();
         for secret in [
             seed.to_vec(),
             alloy_primitives::hex::encode(*seed).into_bytes(),
         ] {
-            for file in &files {
+            for file in files {
                 let bytes = fs::read(backup.join(file))?;
                 let is_there = bytes.windows(secret.len()).any(|part| part == secret);
                 ensure!(!is_there, "{file} holds {}", key.display());
@@ -132,7 +127,6 @@ async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()
         height >= before.nodes[&"node5".parse()?].height.0,
         "{backup}"
     );
-    check_no_keys(&here.join(path_of(&backup)?), &here.join("chain"))?;
     traffic.wait_for_more(4, START).await?;
     let mut acknowledged = traffic.stop().await?;
     let original = roots(&gateway, height).await?;
@@ -158,10 +152,13 @@ async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()
         .await?;
     ensure!(shown.contains(&format!("up to block {height}\n")));
 
-    let restore = format!(
-        "restore {} --old-site-is-off --accept-data-loss",
-        path_of(&backup)?
-    );
+    shell
+        .run("restore backups --password-file pass --home none --unpack files")
+        .await?;
+    check_no_keys(&here.join("files"), &here.join("chain"))?;
+
+    let restore = "restore backups --old-site-is-off --accept-data-loss";
+    let stored = listed(&here.join("backups"));
     shell.run("down --wipe --yes").await?;
     shell
         .refuses(
@@ -180,11 +177,24 @@ async fn a_backup_under_load_restores_the_same_state_root() -> anyhow::Result<()
     );
     acknowledged.extend([first, load::transact(&gateway, 9, START).await?]);
     checks::all_present(&[gateway], &acknowledged).await?;
-    // Its restart record is among the proofs of the next backup.
+
+    // No continuous archiver wrote the source, so the restored chain does not archive to it.
+    let archive = shell.status().await?.backup_archive;
+    ensure!(archive.is_none(), "{archive:?}");
+    ensure!(listed(&here.join("backups")) == stored);
+
+    // Its restart record is among the proofs of the next backup. The earlier timeline stays.
     shell
         .run("backup backups --password-file pass --keep 1")
         .await?;
-    ensure!(listed(&here.join("backups"))?.len() == 1 && !here.join(path_of(&backup)?).exists());
+    let verified = shell
+        .json("backup verify backups --password-file pass")
+        .await?;
+    let timelines = verified["timelines"].as_array().context("no timelines")?;
+    ensure!(
+        timelines.len() == 2 && timelines.iter().all(|one| one["restorable"] != json!([])),
+        "{verified}"
+    );
     shell.run("down").await?;
     shell.0.finish().await
 }
@@ -241,11 +251,12 @@ async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -
             "password is not the one",
         )
         .await?;
+    ensure!(listed(&disk.0).is_empty());
     shell
         .refuses(&format!("{admin} --source node7"), "node7")
         .await?;
     monitoring.fired(&["AxolotlBackupFailed"]).await?;
-    ensure!(listed(&disk.0)?.is_empty());
+    ensure!(bases(&disk.0).is_empty());
 
     let mut schedule = shell.command(&format!("{admin} --every 1s --json"))?;
     let mut schedule = schedule.stdout(Stdio::piped()).spawn()?;
@@ -257,20 +268,21 @@ async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -
             &line.context("the schedule ended")?,
         )?);
     }
-    ensure!(
-        taken[2]["removed"] == json!([taken[0]["path"]]),
-        "{taken:?}"
-    );
     ensure!(taken[0]["has_authority_key"] == true, "{taken:?}");
     processes::signal(schedule.id().context("the schedule ended")?, Signal::TERM)?;
     ensure!(timeout(COMMAND, schedule.wait()).await??.success());
-    let kept = listed(&disk.0)?;
-    ensure!(kept.len() == 2, "{kept:?}");
+    let kept = bases(&disk.0);
+    let is_kept = |backup: &Value| kept.iter().any(|id| backup["name"] == *id);
+    ensure!(
+        !is_kept(&taken[0]) && is_kept(&taken[2]),
+        "{kept:?} of {taken:?}"
+    );
+
+    // The signal may have come between a base snapshot and its retention.
+    let newest = shell.json(&admin).await?;
+    ensure!(bases(&disk.0).len() == 2, "{:?}", bases(&disk.0));
     shell
-        .run(&format!(
-            "backup verify disk/{} --password-file token",
-            kept[1]
-        ))
+        .run("backup verify disk --password-file token")
         .await?;
 
     // The newest backup outlasts a restart of the registry.
@@ -299,14 +311,12 @@ async fn a_schedule_backs_up_a_protected_chain_and_its_failures_raise_alerts() -
     fs::write(disk.0.join(".ballast"), vec![1; free - (200 << 10)])?;
     shell.refuses(&admin, "nearly full").await?;
     shell
-        .refuses(
-            &admin.replace("--keep 2", "--keep 1"),
-            "delete older backups",
-        )
+        .refuses(&admin.replace("--keep 2", "--keep 1"), "nearly full")
         .await?;
     fs::remove_file(disk.0.join(".ballast"))?;
     // The lower --keep has made what room it could.
-    ensure!(listed(&disk.0)? == kept[1..]);
+    let kept = bases(&disk.0);
+    ensure!(json!(kept) == json!([newest["name"]]), "{kept:?}");
 
     fs::rename(here.join("token"), here.join("moved"))?;
     monitoring.fired(&["AxolotlTokenFileInvalid"]).await?;

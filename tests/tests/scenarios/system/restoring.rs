@@ -10,6 +10,7 @@
 //! | `packs` | history that is stored once, repaired, and returns after the start; an emptied place; a full disk |
 //! | `repeats` | restores that are repeated, undone, or run many times; the numbers of timelines |
 //! | `sources` | old blocks on another disk or backup than the last block; `backup --keep` during a restore |
+//! | `single_backups` | the backups of earlier releases, on several timelines |
 //! | `bad_archives` | a missing, cut or altered segment; another chain's archive |
 //! | `bad_buckets`, `shares` | resets, stalls, throttling and expiring keys from a proxy; Object Lock; no hard links; two users |
 //! | `buckets` | a multipart upload; a wrong password, bucket or key; no credentials |
@@ -32,6 +33,7 @@ mod repairs;
 mod repeats;
 mod shares;
 mod signers;
+mod single_backups;
 mod small_signers;
 mod sources;
 mod targets;
