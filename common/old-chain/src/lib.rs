@@ -13,6 +13,7 @@
 //! manifest    the list of those files, whose replacement commits them
 //! writer      appends blocks
 //! reader      looks up blocks, and verifies a whole copy
+//! run         chunks in memory, as a backup stores them
 //! ```
 //!
 //! Only the manifest is ever replaced. A checksum covers every byte that an answer depends on, and
@@ -28,6 +29,7 @@ mod log_filter;
 mod manifest;
 mod proof;
 mod reader;
+mod run;
 pub mod sample;
 mod segment;
 #[cfg(test)]
@@ -40,5 +42,6 @@ pub use self::{
     log_filter::ChunkLogFilter,
     proof::{ProofFault, ProvenBlock, check_block_hash, is_private, raw_transaction},
     reader::ChainCopy,
+    run::{BlockRun, BlockRunBuilder},
     writer::ChainCopyWriter,
 };

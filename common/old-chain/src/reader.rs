@@ -145,6 +145,27 @@ impl ChainCopy {
         Ok(())
     }
 
+    /// Proves the blocks at these heights again, each against its own hash, and visits them in order.
+    pub fn for_each_block<E: From<ChainCopyError>>(
+        &self,
+        heights: RangeInclusive<u64>,
+        mut visit: impl FnMut(ProvenBlock) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut next_height = *heights.start();
+        while next_height <= *heights.end() {
+            let (segment, chunk, last_height) = self.chunk_at(next_height)?;
+            let wanted = next_height..=last_height.min(*heights.end());
+            for (number, block) in chunk.blocks().filter(|(number, _)| wanted.contains(number)) {
+                visit(prove_again(
+                    number,
+                    block.ok_or_else(|| segment.damaged())?,
+                )?)?;
+            }
+            next_height = last_height + 1;
+        }
+        Ok(())
+    }
+
     /// Reads every byte, proves every block again, and checks that a search finds each of its
     /// hashes and logs. Calls `visit` with each block.
     ///
@@ -223,6 +244,12 @@ impl ChainCopy {
         height: u64,
         pick: fn(&DecompressedChunk, u64) -> Option<T>,
     ) -> Result<T, ChainCopyError> {
+        let (segment, chunk, _) = self.chunk_at(height)?;
+        pick(&chunk, height).ok_or_else(|| segment.damaged())
+    }
+
+    /// Returns the segment and the chunk that hold a height, and the chunk's last height.
+    fn chunk_at(&self, height: u64) -> Result<(Segment, DecompressedChunk, u64), ChainCopyError> {
         let segment = Segment::open(&self.directory, self.segment_at(height)?)?;
         let info = segment
             .chunks
@@ -230,8 +257,9 @@ impl ChainCopy {
             .find(|chunk| chunk.heights.contains(&height))
             .ok_or_else(|| segment.damaged())?;
 
+        let last_height = *info.heights.end();
         let chunk = segment.read(info)?;
-        pick(&chunk, height).ok_or_else(|| segment.damaged())
+        Ok((segment, chunk, last_height))
     }
 
     fn open_indexes(&self) -> Result<Vec<HashIndexFile>, ChainCopyError> {
@@ -256,7 +284,7 @@ impl ChainCopy {
 }
 
 /// Reassembles the old node's answers from a stored block, and proves them.
-fn prove_again(number: u64, block: CopiedBlock) -> Result<ProvenBlock, ChainCopyError> {
+pub(crate) fn prove_again(number: u64, block: CopiedBlock) -> Result<ProvenBlock, ChainCopyError> {
     let parse_all = |list: &[Box<RawValue>]| -> Vec<Value> {
         let parse = |json: &RawValue| serde_json::from_str(json.get()).unwrap_or_default();
         list.iter().map(|json| parse(json)).collect()

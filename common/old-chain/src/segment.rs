@@ -10,7 +10,7 @@
 //!
 //! Numbers have four bytes, little-endian. `zstd -dc` prints the lines of such a file.
 
-use std::{mem, ops::RangeInclusive, path::Path};
+use std::{io, mem, ops::RangeInclusive, path::Path};
 
 use alloy_primitives::B256;
 use axolotl_files::{At, FileError};
@@ -36,7 +36,7 @@ const TARGET_SEGMENT_BYTES: u64 = 64 << 20;
 
 /// The maximum size of a chunk's lines. The import accepts at most 128 MiB for a block, and as much
 /// for the block's receipts unless it fetches them one by one.
-const MAX_UNCOMPRESSED_BYTES: u32 = 1 << 30;
+pub(crate) const MAX_UNCOMPRESSED_BYTES: u32 = 1 << 30;
 
 const COMPRESSION_LEVEL: i32 = 3;
 
@@ -52,6 +52,23 @@ const TRAILER_HEAD_BYTES: usize = 8;
 const TABLE_ROW_BYTES: usize = 20;
 const CHECKSUM_BYTES: usize = 4;
 
+pub(crate) fn compressor() -> io::Result<Compressor<'static>> {
+    let mut compressor = Compressor::new(COMPRESSION_LEVEL)?;
+    compressor.set_parameter(CParameter::MinMatch(MIN_MATCH_BYTES))?;
+    Ok(compressor)
+}
+
+/// Returns a chunk's frame, unless a reader would refuse its size.
+pub(crate) fn compress(
+    compressor: &mut Compressor<'_>,
+    chunk: &ChunkBuilder,
+) -> io::Result<Vec<u8>> {
+    if chunk.block_json_lines.len() > MAX_UNCOMPRESSED_BYTES as usize {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    compressor.compress(&chunk.block_json_lines)
+}
+
 /// The segment that is being filled.
 pub(crate) struct SegmentWriter {
     file: PartialFile,
@@ -65,14 +82,9 @@ pub(crate) struct SegmentWriter {
 impl SegmentWriter {
     /// Creates a file that begins with the block at this height.
     pub(crate) fn create(directory: &Path, first: u64) -> Result<Self, FileError> {
-        let mut compressor = Compressor::new(COMPRESSION_LEVEL).at("compress into", directory)?;
-        compressor
-            .set_parameter(CParameter::MinMatch(MIN_MATCH_BYTES))
-            .at("compress into", directory)?;
-
         Ok(Self {
             file: PartialFile::create(directory, "blocks")?,
-            compressor,
+            compressor: compressor().at("compress into", directory)?,
             block_span: Span {
                 first_height: first,
                 last_height: first,
@@ -102,19 +114,14 @@ impl SegmentWriter {
 
     fn write_chunk(&mut self) -> Result<(), FileError> {
         let chunk = mem::take(&mut self.open_chunk);
-        let uncompressed_bytes = u32::try_from(chunk.block_json_lines.len()).unwrap_or(u32::MAX);
-        let frame = if uncompressed_bytes <= MAX_UNCOMPRESSED_BYTES {
-            self.compressor.compress(&chunk.block_json_lines)
-        } else {
-            Err(std::io::ErrorKind::FileTooLarge.into())
-        };
+        let frame = compress(&mut self.compressor, &chunk);
         let frame = frame.at("compress", Path::new(&self.block_span.file_name(EXTENSION)))?;
         let filter = chunk.log_filter();
 
         self.encoded_chunk_table.extend(encode_numbers([
             chunk.block_count,
             frame.len() as u32,
-            uncompressed_bytes,
+            chunk.block_json_lines.len() as u32,
             crc32c(&frame),
             filter.len() as u32,
         ]));

@@ -2,6 +2,7 @@
 //! and its result. One has a round change.
 
 mod proofs;
+mod runs;
 mod storage;
 
 use std::{fs, path::Path};

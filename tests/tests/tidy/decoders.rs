@@ -66,6 +66,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "read only after age authenticated it",
     ),
     (
+        "tools/archive/src/old_history/part.rs",
+        "read only after age authenticated it",
+    ),
+    (
         "tools/archive/src/pack.rs",
         "read only after age authenticated it",
     ),

@@ -12,6 +12,7 @@
 //! | `bases/ID.json.age` | its [`Manifest`], written last, and again when the packs reach further |
 //! | `blocks/TIMELINE/GROUP/LAST-FIRST-HASH.age` | a [`Segment`]: borsh of its position (JSON) and its blocks |
 //! | `packs/TIMELINE/LAST-FIRST-HASH.age` | a [`HistoryPack`]: its version (1), and borsh of its blocks with their results |
+//! | `old-history/LAST-FIRST-HASH-PARENT.age` | an [`OldHistoryPart`], since 0.8: borsh of its version (1), its name, and Zstandard frames of [blocks as JSON](axolotl_old_chain) |
 //! | `registry/TIMELINE/NUMBER.age` | the registry's backup, with the settings |
 //! | `disowned/TIMELINE.age` | its own name: the operator has given this timeline up; written again with each base |
 //!
@@ -27,6 +28,7 @@ mod error;
 mod frontier;
 mod key;
 mod manifest;
+mod old_history;
 mod pack;
 mod retention;
 mod scrub;
@@ -42,6 +44,7 @@ pub use error::ArchiveError;
 pub use frontier::{ArchiveEndWatcher, compare};
 pub use key::check_new_password;
 pub use manifest::{Manifest, forget_lost_packs, record_packs};
+pub use old_history::{OldHistory, OldHistoryError, OldHistoryPart};
 pub use pack::{PackWriter, intact_packs, read_pack};
 pub use retention::{ExpiredObjects, retain};
 pub use scrub::{ArchiveDamage, ArchiveHole, ArchiveScrubFinding, ArchiveScrubber};

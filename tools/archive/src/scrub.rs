@@ -17,8 +17,8 @@ use axolotl_common::{BlockCopies, BlockRanges, Height};
 use axolotl_ledger::ChainSpec;
 
 use crate::{
-    Archive, ArchiveError, Base, HistoryPack, Segment, TimelineId, catalog::BASES, intact_packs,
-    key::KEY, read_pack, verify::verify_base,
+    Archive, ArchiveError, Base, HistoryPack, OldHistoryPart, Segment, TimelineId, catalog::BASES,
+    intact_packs, key::KEY, read_pack, verify::verify_base,
 };
 
 /// Each request is paced as if it read this many bytes more.
@@ -26,6 +26,8 @@ const REQUEST_OVERHEAD_BYTES: usize = 200 << 10;
 /// The most packs that one pass reads. With this limit, the newest objects are reread equally often
 /// however old the chain is.
 const PACKS_PER_PASS: usize = 64;
+/// The same limit for the parts of the old history, each of which has about 16 MiB.
+const OLD_PARTS_PER_PASS: usize = 4;
 
 /// Blocks of the current timeline that must be written again.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,6 +52,7 @@ pub enum ArchiveDamage {
     /// Blocks whose segment is damaged or missing.
     Blocks(ArchiveHole),
     Pack(HistoryPack),
+    OldHistory(OldHistoryPart),
     /// A part that the storage fails to read, although it reads others. It may be intact, so it is
     /// not replaced.
     Unreadable(Box<ArchiveDamage>),
@@ -211,8 +214,36 @@ impl ArchiveScrubber<'_> {
             .take(PACKS_PER_PASS + 1)
             .collect::<Result<_, _>>()?;
 
-        for pack in packs.iter().take(PACKS_PER_PASS) {
-            if let Some((damage, error)) = self.examine(ArchiveDamage::Pack(*pack))? {
+        let due = packs.iter().take(PACKS_PER_PASS);
+        self.examine_history(due.copied().map(ArchiveDamage::Pack), found)?;
+        Ok(packs.get(PACKS_PER_PASS).map(|next| next.0.last_height))
+    }
+
+    /// Reads some of the parts of the old history, like [`Self::packs`].
+    pub fn old_history(
+        &self,
+        from: Height,
+        found: &mut dyn FnMut(ArchiveScrubFinding),
+    ) -> Result<Option<Height>, ArchiveError> {
+        let parts: Vec<OldHistoryPart> = self
+            .archive
+            .old_history_parts(from)
+            .take(OLD_PARTS_PER_PASS + 1)
+            .collect::<Result<_, _>>()?;
+
+        let due = parts.iter().take(OLD_PARTS_PER_PASS);
+        self.examine_history(due.copied().map(ArchiveDamage::OldHistory), found)?;
+        Ok(parts.get(OLD_PARTS_PER_PASS).map(|next| next.last_height))
+    }
+
+    /// Reads objects that a restore of the newest block can do without.
+    fn examine_history(
+        &self,
+        objects: impl Iterator<Item = ArchiveDamage>,
+        found: &mut dyn FnMut(ArchiveScrubFinding),
+    ) -> Result<(), ArchiveError> {
+        for object in objects {
+            if let Some((damage, error)) = self.examine(object)? {
                 found(ArchiveScrubFinding {
                     damage,
                     cause: error.to_string(),
@@ -220,7 +251,7 @@ impl ArchiveScrubber<'_> {
                 });
             }
         }
-        Ok(packs.get(PACKS_PER_PASS).map(|next| next.0.last_height))
+        Ok(())
     }
 
     /// Returns what is wrong with a part. Reads a bad part twice, because a base that is found
@@ -317,6 +348,13 @@ impl ArchiveScrubber<'_> {
                 }
             }
             ArchiveDamage::Pack(pack) => self.check_pack(pack),
+            ArchiveDamage::OldHistory(part) => {
+                let read = part
+                    .read(archive)
+                    .map(|run| (self.on_bytes_read)(run.bytes()));
+                // A missing part is a gap, which the archiver fills.
+                Ok(loss(read)?.filter(|error| matches!(error, ArchiveError::Damaged { .. })))
+            }
             ArchiveDamage::Blocks(hole) => self.check_hole(hole),
         }
     }

@@ -56,6 +56,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish};
 use serde_json::{Value, json};
 
+pub use self::history::remote::{RemoteOldChain, UnprovenOldBlock};
 use self::{
     accounts::{AccountCollector, StateImportFault, TemplateWriter},
     download::OldStateDownload,

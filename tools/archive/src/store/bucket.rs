@@ -25,7 +25,7 @@ use super::{
     failure::S3RequestFailure,
     wait,
 };
-use crate::{ArchiveError, Base, BucketCredentials, HistoryPack, catalog::BASES};
+use crate::{ArchiveError, Base, BucketCredentials, HistoryPack, OldHistoryPart, catalog::BASES};
 
 /// Most parts that S3 takes for one object.
 const MAX_PARTS: usize = 10_000;
@@ -149,7 +149,7 @@ impl S3Backend {
     ) -> Result<ResumableDownload<'_>, ArchiveError> {
         let path = self.path(name);
         let mut request = self.request(name);
-        if name.ends_with(Base::SNAPSHOT) || HistoryPack::parse(name).is_some() {
+        if name.ends_with(Base::SNAPSHOT) || is_history(name) {
             request.retry = S3RetryPolicy::Long;
         }
 
@@ -305,7 +305,7 @@ impl<'a> S3MultipartUpload<'a> {
             Duration::from_secs((bytes / MIN_UPLOAD_BYTES_PER_SECOND) as u64);
 
         // A base's manifest gets long retries too, because the snapshot is lost without it.
-        if self.object_name.starts_with(BASES) || HistoryPack::parse(self.object_name).is_some() {
+        if self.object_name.starts_with(BASES) || is_history(self.object_name) {
             request.retry = S3RetryPolicy::Long;
         }
         request
@@ -407,6 +407,11 @@ impl Drop for S3MultipartUpload<'_> {
             );
         }
     }
+}
+
+/// Returns whether an object holds old blocks, and is therefore large and not urgent.
+fn is_history(name: &str) -> bool {
+    HistoryPack::parse(name).is_some() || OldHistoryPart::parse(name).is_some()
 }
 
 #[cfg(test)]

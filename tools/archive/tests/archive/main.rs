@@ -4,6 +4,7 @@
 
 mod damage;
 mod fixture;
+mod old_history;
 mod packs;
 mod scrubbing;
 mod simulation;

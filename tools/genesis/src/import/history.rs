@@ -4,6 +4,7 @@
 //! freeze adds only the blocks since then. It also grows across an origin: when a chain moves again,
 //! its blocks are appended to the copy of the chain that it continued.
 
+pub(super) mod remote;
 #[cfg(test)]
 mod tests;
 
@@ -90,8 +91,7 @@ pub(super) struct HistoryCopier<'a> {
     node_origin: u64,
     directory: PathBuf,
     writer: ChainCopyWriter,
-    /// Whether `eth_getBlockReceipts` is worth a try. GoQuorum and older releases lack it.
-    may_support_block_receipts: bool,
+    fetcher: ProvenBlockFetcher,
 }
 
 impl<'a> HistoryCopier<'a> {
@@ -111,7 +111,7 @@ impl<'a> HistoryCopier<'a> {
             node_origin: node.origin()?,
             directory: path::absolute(directory)?,
             writer: ChainCopyWriter::open(directory, node.chain_id)?,
-            may_support_block_receipts: true,
+            fetcher: ProvenBlockFetcher::default(),
         };
         copier.common_height(number)?;
 
@@ -206,11 +206,37 @@ impl<'a> HistoryCopier<'a> {
         heights: RangeInclusive<u64>,
         progress: &ProgressBar,
     ) -> anyhow::Result<()> {
-        let node = self.node;
+        let mut committed_at = Instant::now();
+        self.fetcher.fetch(self.node, heights, |block| {
+            self.writer.append(block)?;
+            progress.inc(1);
+
+            if committed_at.elapsed() >= COMMIT_INTERVAL {
+                self.writer.commit()?;
+                committed_at = Instant::now();
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Fetches blocks with their receipts, and proves each against its own hash.
+#[derive(Default)]
+struct ProvenBlockFetcher {
+    /// Whether the node has refused `eth_getBlockReceipts`. GoQuorum and older releases lack it.
+    lacks_block_receipts: bool,
+}
+
+impl ProvenBlockFetcher {
+    fn fetch(
+        &mut self,
+        node: &OldNode,
+        heights: RangeInclusive<u64>,
+        mut visit: impl FnMut(ProvenBlock) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
         let mut blocks = heights
             .clone()
             .zip(node.blocks_as(heights, true, number_of));
-        let mut committed_at = Instant::now();
 
         loop {
             let group = next_group(&mut blocks)?;
@@ -218,28 +244,26 @@ impl<'a> HistoryCopier<'a> {
                 return Ok(());
             }
 
-            let receipts = self.receipts_of(&group)?;
+            let receipts = self.receipts_of(node, &group)?;
             for (fetched, receipts) in group.into_iter().zip(receipts) {
-                self.writer.append(fetched.prove(receipts)?)?;
-                progress.inc(1);
-            }
-
-            if committed_at.elapsed() >= COMMIT_INTERVAL {
-                self.writer.commit()?;
-                committed_at = Instant::now();
+                visit(fetched.prove(receipts)?)?;
             }
         }
     }
 
     /// Returns the receipts of each block of a group.
-    fn receipts_of(&mut self, group: &[FetchedBlock]) -> anyhow::Result<Vec<Vec<Value>>> {
-        if self.may_support_block_receipts {
-            match receipts_by_block(self.node, group) {
-                Err(error) if is_unsupported(&error) => self.may_support_block_receipts = false,
+    fn receipts_of(
+        &mut self,
+        node: &OldNode,
+        group: &[FetchedBlock],
+    ) -> anyhow::Result<Vec<Vec<Value>>> {
+        if !self.lacks_block_receipts {
+            match receipts_by_block(node, group) {
+                Err(error) if is_unsupported(&error) => self.lacks_block_receipts = true,
                 outcome => return outcome,
             }
         }
-        receipts_by_hash(self.node, group)
+        receipts_by_hash(node, group)
     }
 }
 

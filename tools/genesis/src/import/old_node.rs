@@ -76,7 +76,7 @@ pub(crate) struct OldNode {
 
 impl OldNode {
     /// Connects to the URL that `flag` names.
-    fn connect(
+    pub(super) fn connect(
         flag: &str,
         url: &str,
         token: Option<&BearerToken>,

@@ -1,5 +1,6 @@
 use alloy_primitives::B256;
 use axolotl_old_chain::{ChainCopy, sample::SampleChain};
+use axolotl_service::{http_client::TlsTrust, outbound::ProxySettings};
 
 use super::*;
 use crate::import::{
@@ -97,6 +98,30 @@ fn a_node_without_a_full_index_is_named_as_the_cause() {
             error.downcast_ref(),
             Some(HistoryCopyFault::NoReceipt { number: 0, .. })
         ),
+        "{error:#}"
+    );
+}
+
+#[test]
+fn a_backup_reads_proven_blocks_and_learns_of_an_engine_that_cannot_be_proven() {
+    let read = |site: &Site, heights| {
+        let proxy = ProxySettings::default();
+        let mut chain = remote::RemoteOldChain::connect(&site.url, None, &proxy, TlsTrust::System)?;
+        let mut transactions = 0;
+        chain.for_each_block(heights, |block| {
+            transactions += block.transaction_hashes.len();
+            Ok(())
+        })?;
+        anyhow::Ok(transactions)
+    };
+    assert_eq!(read(&site(Kind::GoQuorum, 20).0, 4..=11).unwrap(), 4);
+
+    let other_engine = Site::start(Kind::Geth, Known::All);
+    let head = other_engine.node().head;
+    let error = read(&other_engine, head..=head).unwrap_err();
+    let unproven = error.downcast_ref::<remote::UnprovenOldBlock>();
+    assert!(
+        unproven.is_some_and(remote::UnprovenOldBlock::is_of_other_engine),
         "{error:#}"
     );
 }
