@@ -52,6 +52,16 @@ pub struct ChainEndSummary {
 }
 
 impl ChainEndSummary {
+    /// Returns the key that orders copies of a chain: timeline, height, epoch. The timeline comes
+    /// first, because a copy of an abandoned timeline may have the higher head and the later date.
+    pub fn rank(&self) -> (Epoch, Height, Epoch) {
+        (
+            self.timelines.current().first_epoch,
+            self.height,
+            self.next_block_epoch,
+        )
+    }
+
     /// Returns this position as a frontier, for comparison with other copies of the chain.
     pub fn frontier(&self) -> Frontier {
         Frontier::new(self.next_block_epoch, self.height)

@@ -144,6 +144,7 @@ pub use serve::{
 pub use snapshot_file::{
     ExportProgress, SnapshotContents, SnapshotFileError, SnapshotFiles, older_blocks_in,
     read_snapshot_blocks, verify_epochs, verify_history, verify_snapshot, verify_state,
+    verify_target_block,
 };
 pub use state_sync::{
     StateSync, StateSyncDownload, StateSyncEpochWalk, StateSyncFault, UnfinishedStateSync,

@@ -278,19 +278,11 @@ trait SnapshotFileSource {
 /// are made one at a time, so that their order is the same for the writer and reader of a file.
 fn transfer(
     source: &mut impl SnapshotFileSource,
-    mut walk: impl EpochBlockSink,
+    walk: impl EpochBlockSink,
     report: &mut dyn FnMut(ExportProgress),
 ) -> Result<SnapshotContents, SnapshotFileError> {
-    let target = match source.ask(SnapshotRequest::Head(None))? {
-        SnapshotAnswer::Head(block) => RawBlock::from(block),
-        _ => return Err(wrong_answer_kind()),
-    };
+    let (target, epoch_block_count, mut state_sink) = transfer_target_block(source, walk)?;
     let height = target.proof.height();
-
-    // Verify the target block, starting from the genesis.
-    let epoch_block_count = transfer_epoch_blocks(source, &mut walk, height)?;
-    let receipts = source.receipts(height)?.map(Bytes::from);
-    let mut state_sink = walk.copy(&target, receipts.as_ref())?;
     if let Some(encoded) = source.failures()?.get(&height) {
         state_sink.add_failures(encoded);
     }
@@ -356,6 +348,24 @@ fn transfer(
         epoch_start_block_count: counts.epoch_start_block_count,
         older_block_count: counts.older_block_count,
     })
+}
+
+/// Verifies the target block, starting from the genesis. Returns that block, the number of blocks
+/// that begin epochs, and the sink for the state.
+fn transfer_target_block<W: EpochBlockSink>(
+    source: &mut impl SnapshotFileSource,
+    mut walk: W,
+) -> Result<(RawBlock, u64, W::State), SnapshotFileError> {
+    let target = match source.ask(SnapshotRequest::Head(None))? {
+        SnapshotAnswer::Head(block) => RawBlock::from(block),
+        _ => return Err(wrong_answer_kind()),
+    };
+    let height = target.proof.height();
+
+    let epoch_block_count = transfer_epoch_blocks(source, &mut walk, height)?;
+    let receipts = source.receipts(height)?.map(Bytes::from);
+    let state_sink = walk.copy(&target, receipts.as_ref())?;
+    Ok((target, epoch_block_count, state_sink))
 }
 
 /// Passes all blocks that begin epochs from `source` to `walk`, and returns their number.
@@ -440,6 +450,22 @@ pub fn verify_state(
     let check = SnapshotEpochVerifier::new(spec.clone(), &mut proven);
 
     transfer(&mut StateOnlySnapshotSource(source), check, &mut |_| {})?;
+    Ok(HistoryVerifier(proven.epoch_verifier))
+}
+
+/// Verifies only the start of a file: its epochs and its target block, but not the state.
+///
+/// # Errors
+/// As [`verify_snapshot`].
+pub fn verify_target_block(
+    spec: &Arc<ChainSpec>,
+    file: &mut dyn Read,
+) -> Result<HistoryVerifier, SnapshotFileError> {
+    let mut source = RecordReader::new(file, spec.genesis_block_hash())?;
+    let mut proven = ProvenEpochs::new(spec);
+    let check = SnapshotEpochVerifier::new(spec.clone(), &mut proven);
+
+    transfer_target_block(&mut source, check)?;
     Ok(HistoryVerifier(proven.epoch_verifier))
 }
 

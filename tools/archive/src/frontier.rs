@@ -19,15 +19,13 @@ pub struct ArchiveEndWatcher {
     last_report: Option<(Epoch, BackupArchiveEnd)>,
     /// Whether this process has archived blocks that no report includes.
     has_unreported_blocks: bool,
+    /// The last blocks of the single backups beside the archive.
+    ends_of_single_backups: Vec<ChainEndSummary>,
 }
 
-/// Returns the key by which positions are ordered.
-fn rank(position: &ChainEndSummary) -> (TimelineId, Height, Epoch) {
-    (
-        position.timelines.current().into(),
-        position.height,
-        position.next_block_epoch,
-    )
+/// Returns [`ChainEndSummary::rank`], with timelines of one number in the order of their objects.
+fn rank(position: &ChainEndSummary) -> (TimelineId, (Epoch, Height, Epoch)) {
+    (position.timelines.current().into(), position.rank())
 }
 
 impl ArchiveEndWatcher {
@@ -38,7 +36,14 @@ impl ArchiveEndWatcher {
             newest_archived_block: None,
             last_report: None,
             has_unreported_blocks: false,
+            ends_of_single_backups: Vec::new(),
         }
+    }
+
+    /// Counts the timelines of the single backups beside the archive, as a restore does. Call this
+    /// before the first [`Self::poll_end`].
+    pub fn include_single_backups(&mut self, ends: Vec<ChainEndSummary>) {
+        self.ends_of_single_backups = ends;
     }
 
     /// Returns the latest timeline that was found.
@@ -65,7 +70,9 @@ impl ArchiveEndWatcher {
     /// when the site is reverted to an earlier state, and must then report its own blocks too.
     pub fn rewind(&mut self) {
         if self.has_unreported_blocks {
-            *self = Self::new(Arc::clone(&self.archive));
+            self.newest_archived_block = None;
+            self.last_report = None;
+            self.has_unreported_blocks = false;
         }
     }
 
@@ -113,8 +120,20 @@ impl ArchiveEndWatcher {
     fn find(&mut self, epoch: Epoch) -> Result<BackupArchiveEnd, ArchiveError> {
         let before = self.newest_archived_block.as_ref().map(rank);
         if self.last_report.is_none() {
-            for base in self.archive.bases(&mut Vec::new())?.live().base_snapshots {
+            let live = self.archive.bases(&mut Vec::new())?.live();
+            for base in &live.base_snapshots {
                 self.note(&base.held_blocks.chain_end);
+            }
+
+            // On a timeline that the archive has, its segments are the better evidence.
+            let archived_timeline = self.timeline();
+            for end in self.ends_of_single_backups.clone() {
+                let (timeline, _) = rank(&end);
+                if Some(timeline) > archived_timeline
+                    && !live.disowned_timelines.contains(&timeline)
+                {
+                    self.note(&end);
+                }
             }
         }
         let last_certificate = self.read_newest_segment()?;

@@ -1,4 +1,7 @@
 //! `axolotl backup disown`: gives up a later timeline in the archive, such as that of a drill.
+//!
+//! The registry judges the decision and its approvals. Its archiver then marks the timeline, or
+//! this command does so itself, with the same code, if it is given the archive.
 
 use std::{
     path::PathBuf,
@@ -6,18 +9,23 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::ensure;
-use axolotl_client::{options::OutputArgs, output};
+use anyhow::{Context, bail, ensure};
+use axolotl_archive::{Archive, ArchiveError, ArchiveStore};
+use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
 use axolotl_common::{
-    Epoch,
-    registry_api::{DisownTimelineRequest, Notice},
+    Epoch, Frontier,
+    registry_api::{ArchiverReport, BackupArchiveEnd, DisownTimelineRequest, Notice},
 };
 use axolotl_settings::SettingSources;
 use clap::Args;
 use reqwest::Method;
 use serde_json::json;
+use tokio::runtime::Handle;
 
-use super::{ChainArgs, ChainSearchPurpose, source::fetch_chain_spec};
+use super::{
+    BackupArgs, BackupJob, ChainArgs, ChainSearchPurpose, single::run_detached, singles,
+    source::fetch_chain_spec, stored::AccessArgs,
+};
 use crate::{approvals::read_approvals, operate::ask};
 
 /// How long to wait for the archiver, beyond the time for which it watches the timeline.
@@ -27,7 +35,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Arguments of `axolotl backup disown`.
 #[derive(Args, Clone, Debug)]
 pub(super) struct DisownArgs {
-    /// The timeline, as `axolotl status` names it.
+    /// The directory or s3:// URL of the scheduled backups, if no archiver writes there [default: the archiver's archive].
+    #[arg(id = "target", value_name = "TARGET")]
+    archive_dir_or_url: Option<PathBuf>,
+    /// The timeline, as `axolotl status` or `axolotl backup list` names it.
     #[arg(long, value_name = "N")]
     timeline: u64,
     /// Accept that restores no longer choose its blocks.
@@ -37,68 +48,62 @@ pub(super) struct DisownArgs {
     #[arg(id = "approvals", long = "approvals", value_name = "FILE")]
     loss_approvals_file: Option<PathBuf>,
     #[command(flatten)]
+    backup_credentials: AccessArgs,
+    #[command(flatten)]
     output: OutputArgs,
     #[command(flatten)]
     pub(super) chain: ChainArgs,
 }
 
-/// Passes the decision to the registry, and waits until the archiver has stored or refused it.
-pub(super) async fn run(args: &DisownArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
-    let approvals = read_approvals(args.loss_approvals_file.as_deref())?;
-    let registry = args
-        .chain
-        .operator(&args.chain.find(sources, ChainSearchPurpose::Backup)?)?;
-    let timeline = Epoch(args.timeline);
+/// The timeline was left as it is, because another site writes to it.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "timeline {0} still grows, so its site runs, and clients may use it; nothing was disowned. If that site is a rehearsal, stop it \
+     and repeat this command. Otherwise stop this site"
+)]
+struct TimelineStillGrows(Epoch);
 
-    if !args.accept_data_loss {
+/// Disowns a timeline. `defaults` are the arguments of `axolotl backup` itself.
+pub(super) async fn run(
+    args: &DisownArgs,
+    defaults: &BackupArgs,
+    sources: &SettingSources,
+) -> anyhow::Result<ExitCode> {
+    let timeline = Epoch(args.timeline);
+    let request = DisownTimelineRequest {
+        timeline,
+        approvals: read_approvals(args.loss_approvals_file.as_deref())?,
+    };
+    let confirm = || {
+        if args.accept_data_loss {
+            return Ok(());
+        }
         ask(
             &format!(
                 "If clients used timeline {timeline}, this chain lacks their transactions. Give it up?"
             ),
             "--accept-data-loss",
-        )?;
-    }
-
-    registry
-        .command(
-            Method::POST,
-            "/backup/disown",
-            Some(json!(DisownTimelineRequest {
-                timeline,
-                approvals
-            })),
         )
-        .await?;
-
-    // The registry's warning about the timeline disappears once the archiver has marked it.
-    let is_about_timeline = |warning: &Notice| {
-        warning
-            .data
-            .as_ref()
-            .is_some_and(|data| data["timeline"] == args.timeline)
     };
-    let spec = fetch_chain_spec(&registry).await?;
-    let timeout = ARCHIVER_TIMEOUT.saturating_add(spec.genesis.max_empty_block_interval());
-    let started = Instant::now();
-    loop {
-        let status = registry.status().await?;
-        if !status.warnings.iter().any(is_about_timeline) {
-            break;
-        }
 
-        let growing_timeline = status
-            .backup_archive
-            .and_then(|archive| archive.timeline_too_active_to_disown);
-        ensure!(
-            growing_timeline != Some(timeline),
-            "timeline {timeline} still grows, so its site runs, and clients may use it; nothing was disowned. If that site is a \
-             rehearsal, stop it and repeat this command. Otherwise stop this site"
-        );
-        ensure!(
-            started.elapsed() < timeout,
-            "the archiver has not marked timeline {timeline}; `axolotl status` shows why it fails. Repeat this command once it works"
-        );
-        tokio::time::sleep(POLL_INTERVAL).await;
+    if let Some(target) = &args.archive_dir_or_url {
+        let job_args = BackupArgs {
+            destination_dir_or_url: Some(target.clone()),
+            backup_credentials: args.backup_credentials.clone(),
+            chain: args.chain.clone(),
+            ..defaults.clone()
+        };
+        let job = BackupJob::new(job_args, sources)?;
+        confirm()?;
+        run_detached(move || Handle::current().block_on(mark_in_archive(&job, &request)))
+            .await
+            .with_context(|| target.display().to_string())?;
+    } else {
+        let registry = args
+            .chain
+            .operator(&args.chain.find(sources, ChainSearchPurpose::Backup)?)?;
+        confirm()?;
+        mark_through_archiver(&registry, &request).await?;
     }
 
     if args.output.json {
@@ -109,4 +114,115 @@ pub(super) async fn run(args: &DisownArgs, sources: &SettingSources) -> anyhow::
         ))?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Passes the decision to the registry, which refuses it unless the timeline is later than its own
+/// and enough offline keys or owners approve.
+async fn submit(registry: &RegistryClient, request: &DisownTimelineRequest) -> anyhow::Result<()> {
+    let body = Some(json!(request));
+    let response = registry.command(Method::POST, "/backup/disown", body);
+    response.await.map(drop)
+}
+
+/// Submits the decision, and waits until the archiver has stored or refused it.
+async fn mark_through_archiver(
+    registry: &RegistryClient,
+    request: &DisownTimelineRequest,
+) -> anyhow::Result<()> {
+    let timeline = request.timeline;
+    if let Err(refusal) = submit(registry, request).await {
+        let status = registry.status().await;
+        if status.is_ok_and(|status| status.backup_archive.is_none()) {
+            output::note(&format!(
+                "If no archiver runs, name the backups: axolotl backup disown TARGET --timeline {timeline}"
+            ));
+        }
+        return Err(refusal);
+    }
+
+    // The registry's warning about the timeline disappears once the archiver has marked it.
+    let is_about_timeline = |warning: &Notice| {
+        warning
+            .data
+            .as_ref()
+            .is_some_and(|data| data["timeline"] == timeline.0)
+    };
+    let spec = fetch_chain_spec(registry).await?;
+    let timeout = ARCHIVER_TIMEOUT.saturating_add(spec.genesis.max_empty_block_interval());
+    let started = Instant::now();
+    loop {
+        let status = registry.status().await?;
+        if !status.warnings.iter().any(is_about_timeline) {
+            return Ok(());
+        }
+
+        let growing_timeline = status
+            .backup_archive
+            .and_then(|archive| archive.timeline_too_active_to_disown);
+        ensure!(
+            growing_timeline != Some(timeline),
+            TimelineStillGrows(timeline)
+        );
+        ensure!(
+            started.elapsed() < timeout,
+            "the archiver has not marked timeline {timeline}; `axolotl status` shows why it fails. Repeat this command once it works"
+        );
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Submits the decision, and marks the timeline in the job's archive. Blocks the calling thread.
+async fn mark_in_archive(job: &BackupJob, request: &DisownTimelineRequest) -> anyhow::Result<()> {
+    // A session would start an archive at a mistyped location.
+    let url = &job.destination_url;
+    let access = &job.args.backup_credentials;
+    let store = ArchiveStore::append(url, &access.credentials(url, &job.setting_sources)?)?;
+    ensure!(
+        Archive::exists(&store)? || !singles::find(url)?.is_empty(),
+        ArchiveError::NoArchive
+    );
+
+    let number = request.timeline;
+    let session = Box::pin(job.session()).await?;
+    let registry = &session.registry;
+    let epoch = registry.status().await?.epoch;
+    let end = session.watch().poll_end(epoch)?;
+    let latest = session.watch().timeline();
+
+    let Some(timeline) = latest.filter(|latest| latest.first_epoch == number) else {
+        let disowned = session.archive.merged_catalog()?.disowned_timelines;
+        if disowned.iter().any(|id| id.first_epoch == number) {
+            return Ok(());
+        }
+        bail!(
+            "timeline {number} is not the latest there; `axolotl backup list` shows the timelines. Disown any later ones first"
+        );
+    };
+
+    // The registry accepts the decision only for a timeline that it knows of. Withdraw the report
+    // in any case: no archiver would ever correct it, and the site would stop healing for good.
+    report_frontier(registry, end.frontier).await?;
+    let verdict = submit(registry, request).await;
+    report_frontier(registry, None).await?;
+    verdict?;
+
+    let growing_timeline = Box::pin(session.disown_unless_growing(timeline)).await?;
+    ensure!(growing_timeline.is_none(), TimelineStillGrows(number));
+    Ok(())
+}
+
+/// Reports where the archive ends. The report has no proofs, with which the nodes would refuse
+/// their clients, and no location, so that it replaces no archiver's report.
+async fn report_frontier(
+    registry: &RegistryClient,
+    frontier: Option<Frontier>,
+) -> anyhow::Result<()> {
+    let report = ArchiverReport {
+        archive_end: Some(BackupArchiveEnd {
+            frontier,
+            ..BackupArchiveEnd::default()
+        }),
+        ..ArchiverReport::default()
+    };
+    registry.post("/backup/progress", &report).await.map(drop)
 }

@@ -1,13 +1,14 @@
 //! `axolotl backup list` and `verify`.
 
+mod singles;
+
 use std::{
-    env,
     path::{Path, PathBuf},
     process::ExitCode,
-    time::{Duration, Instant, UNIX_EPOCH},
+    time::{Duration, UNIX_EPOCH},
 };
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use axolotl_archive::{ArchiveError, ArchivedTimeline, forget_lost_packs};
 use axolotl_client::{
     options::OutputArgs,
@@ -23,14 +24,14 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::json;
 
+use self::singles::SinglesReport;
 use super::{
     VerifiedBackupReport, read_password, restartable,
-    single::{GENESIS, SingleBackupDir},
+    single::{GENESIS, MANIFEST},
     stored::{
         AccessArgs, ListedArchive, explain_unrestorable_block, lost_packs_advice, plain_directory,
         url_of,
     },
-    target,
 };
 use crate::snapshot::restart::limits::{RestartRefusal, SUCCESSOR_ADVICE};
 
@@ -107,43 +108,23 @@ pub(crate) fn block_time(timestamp: u64) -> String {
 /// Lists what can be restored.
 pub(super) fn list(args: &InspectArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     let (url, args) = args.resolve(sources)?;
-    let Some(directory) = plain_directory(&url) else {
-        let password = args.backup_credentials.password()?;
-        return inspect_archive(&args, &url, &password, sources, InspectionDepth::Names);
-    };
-
-    // The directory is either one backup, or holds several.
-    let manifests = SingleBackupDir::at(directory)
-        .manifest()
-        .map_or_else(|_| target::all_backups_in(directory), |one| vec![one]);
-    ensure!(!manifests.is_empty(), "{url}: {}", ArchiveError::NoArchive);
-    let rows = manifests.iter().map(|manifest| {
-        [
-            manifest.directory_name.clone(),
-            manifest.summary.height.to_string(),
-            manifest.oldest_block.to_string(),
-            manifest.started_at_rfc3339.clone(),
-        ]
-        .map(table::plain)
-    });
-    if args.output.json {
-        output::print_json(&json!({ "backups": manifests }))?;
-    } else {
-        output::print(&table::render(
-            ["BACKUP", "HEIGHT", "OLDEST BLOCK", "TAKEN"],
-            &Vec::from_iter(rows),
-            false,
-        ))?;
+    let singles = SinglesReport::list(&url)?;
+    let depth = InspectionDepth::Names;
+    if plain_directory(&url).is_some() {
+        return show_singles(&args, &url, depth, &singles);
     }
-    Ok(ExitCode::SUCCESS)
+
+    let password = args.backup_credentials.password()?;
+    inspect_archive(&args, &url, &password, sources, depth, singles)
 }
 
-/// Verifies an archive, or one backup.
+/// Verifies all that a location holds, or one single backup.
 pub(super) async fn verify(
     given: &VerifyArgs,
     sources: &SettingSources,
 ) -> anyhow::Result<ExitCode> {
     let (url, args) = given.common.resolve(sources)?;
+    let depth = InspectionDepth::Contents;
     let Some(directory) = plain_directory(&url) else {
         let password = args.backup_credentials.password()?;
         if given.accept_lost_history {
@@ -151,7 +132,10 @@ pub(super) async fn verify(
             let accepted = forget_lost_packs(&listed.archive).with_context(|| url.to_string())?;
             output::note(&format!("The loss of {accepted} is accepted."));
         }
-        return inspect_archive(&args, &url, &password, sources, InspectionDepth::Contents);
+
+        let mut singles = SinglesReport::list(&url)?;
+        singles.verify(Some(&password)).await;
+        return inspect_archive(&args, &url, &password, sources, depth, singles);
     };
 
     ensure!(
@@ -160,13 +144,40 @@ pub(super) async fn verify(
             "{url} is no archive, and has no packs; omit --accept-lost-history"
         ))
     );
-    let outcome =
-        verify_single(directory, args.backup_credentials.password_file.as_deref()).await?;
+    let password_file = args.backup_credentials.password_file.as_deref();
+    if !directory.join(MANIFEST).exists() {
+        let mut singles = SinglesReport::list(&url)?;
+        singles.verify(read_password(password_file)?.as_ref()).await;
+        return show_singles(&args, &url, depth, &singles);
+    }
+
+    let outcome = verify_single(directory, password_file).await?;
     if args.output.json {
         output::print_json(&outcome)?;
     } else {
         output::print(&outcome.text("is valid"))?;
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints the single backups of a location that has no archive. Fails if one has a fault.
+fn show_singles(
+    args: &InspectArgs,
+    url: &BackupUrl,
+    depth: InspectionDepth,
+    singles: &SinglesReport,
+) -> anyhow::Result<ExitCode> {
+    ensure!(!singles.is_empty(), "{url}: {}", ArchiveError::NoArchive);
+
+    let faults = singles.faults();
+    if args.output.json {
+        let verified = depth == InspectionDepth::Contents;
+        output::print_json(&json!({ "verified": verified, "backups": singles, "faults": faults }))?;
+    } else {
+        output::print(&singles.table())?;
+    }
+
+    ensure!(faults.is_empty(), "{url}:\n  {}", faults.join("\n  "));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -396,15 +407,25 @@ fn faults_of_timelines(listed: &ListedArchive, timelines: &[TimelineReport]) -> 
     faults
 }
 
-/// Prints what can be restored from an archive. Fails if the archive has any fault.
+/// Prints what can be restored from an archive and the single backups beside it. Fails if they have
+/// any fault.
 fn inspect_archive(
     args: &InspectArgs,
     url: &BackupUrl,
     password: &Password,
     sources: &SettingSources,
     depth: InspectionDepth,
+    mut singles: SinglesReport,
 ) -> anyhow::Result<ExitCode> {
     let mut listed = ListedArchive::open(url, &args.backup_credentials, password, sources)?;
+    singles.mark_disowned(&listed.catalog.disowned_timelines);
+
+    // The archive may exist only to mark a timeline of the single backups as disowned.
+    let is_unused = listed.timelines.is_empty() && listed.lost_objects.is_empty();
+    if is_unused && !singles.is_empty() {
+        return show_singles(args, url, depth, &singles);
+    }
+
     if depth == InspectionDepth::Contents {
         read_all(&mut listed, url)?;
     }
@@ -423,12 +444,14 @@ fn inspect_archive(
 
     faults.extend(listed.lost_objects.iter().map(ToString::to_string));
     faults.extend(faults_of_timelines(&listed, &timelines));
+    faults.extend(singles.faults());
 
     if args.output.json {
         output::print_json(&json!({
             "genesis_hash": listed.archive.genesis(),
             "verified": depth == InspectionDepth::Contents,
             "timelines": timelines,
+            "backups": singles,
             "faults": faults,
         }))?;
     } else {
@@ -444,6 +467,9 @@ fn inspect_archive(
             &rows,
             false,
         ))?;
+        if !singles.is_empty() {
+            output::print(&format!("\n{}", singles.table()))?;
+        }
     }
 
     ensure!(faults.is_empty(), "{url}:\n  {}", faults.join("\n  "));
@@ -463,26 +489,5 @@ pub(super) async fn verify_single(
     path: &Path,
     password_file: Option<&Path>,
 ) -> anyhow::Result<VerifiedBackupReport> {
-    let started = Instant::now();
-    let password = read_password(password_file)?;
-
-    let backup = SingleBackupDir::at(path);
-    let mut manifest = backup.manifest()?;
-    let spec = backup.read_genesis(env::temp_dir()).await?;
-    let (has_key, appointment) = backup.verify_registry(&spec, password.as_ref())?;
-    manifest.has_authority_key = has_key.or(manifest.has_authority_key);
-    let (contents, _) = backup.verify_chain(&spec, 100, appointment).await?;
-    if !manifest.describes(&spec, &contents) {
-        bail!(
-            "{}: its manifest describes another backup; its files were mixed up",
-            path.display()
-        );
-    }
-    Ok(VerifiedBackupReport {
-        path: path.to_owned(),
-        manifest,
-        was_registry_backup_decrypted: password.is_some(),
-        removed_backups: Vec::new(),
-        elapsed_secs: started.elapsed().as_secs_f64(),
-    })
+    singles::verify(path, read_password(password_file)?.as_ref()).await
 }

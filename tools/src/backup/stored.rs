@@ -1,8 +1,6 @@
-//! Opens what `axolotl backup` has stored: an archive, a single backup, or a directory of single
-//! backups.
+//! Opens an archive that `axolotl backup` has stored. Single backups are in [`super::singles`].
 
 use std::{
-    fs,
     io::IsTerminal,
     ops::RangeInclusive,
     path::{Path, PathBuf},
@@ -25,10 +23,6 @@ use axolotl_service::{backup_url::BackupUrl, password::Password};
 use axolotl_settings::{Role, SettingFinding, SettingProblem, SettingSources, Values};
 use clap::Args;
 
-use super::{
-    single::{CLEAR, MANIFEST, SingleBackupDir},
-    target,
-};
 use crate::snapshot::genesis_of;
 
 /// The secrets of a backup.
@@ -136,34 +130,6 @@ pub(crate) fn plain_directory(url: &BackupUrl) -> Option<&Path> {
         BackupUrl::Directory(path) if !Archive::is_in(path) => Some(path),
         _ => None,
     }
-}
-
-/// Returns `directory` itself if it is a single backup, and otherwise the newest backup inside it.
-pub(crate) fn newest_backup_in(directory: &Path) -> anyhow::Result<SingleBackupDir> {
-    if directory.join(MANIFEST).exists() {
-        return Ok(SingleBackupDir::at(directory));
-    }
-
-    let mut backups = target::all_backups_in(directory);
-    let path = directory.display();
-    // `all_backups_in` ignores errors, so an unreadable directory would otherwise be reported as empty.
-    if !matches!(directory.try_exists(), Ok(false)) {
-        fs::read_dir(directory).at("list", directory)?;
-    }
-
-    let is_one_chain = backups
-        .iter()
-        .all(|backup| backup.genesis_hash == backups[0].genesis_hash);
-    ensure!(
-        is_one_chain,
-        "{path} has backups of several chains; name one backup"
-    );
-
-    let newest = backups
-        .pop()
-        .ok_or(ArchiveError::NoArchive)
-        .with_context(|| path.to_string())?;
-    Ok(SingleBackupDir::at(&directory.join(newest.directory_name)))
 }
 
 /// An archive, and what it held when it was opened.

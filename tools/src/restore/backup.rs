@@ -1,48 +1,47 @@
-//! Opens and reads the backup that a restore starts from. There are three kinds:
+//! Opens and reads the backup that a restore starts from. It has parts of these kinds:
 //!
-//! - An *archive* is a continuous backup. It has snapshots, called *bases*, and the blocks above
-//!   them, possibly of several timelines.
+//! - An *archive* has snapshots, called *bases*, and the blocks above them, possibly of several
+//!   timelines.
 //! - A *single backup* is a directory with one snapshot, the genesis and the registry's backup.
+//!   Releases up to 0.7 wrote them. Any number may lie in one directory, also beside an archive.
 //! - A *bare snapshot* is a file from `axolotl snapshot export`, with a separate genesis file.
 
 use std::{
-    fs::{self, File},
+    collections::BTreeSet,
+    fs,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_archive::{Archive, ArchiveError, ArchivedTimeline, RestoreRoute, compare};
-use axolotl_chain::{
-    Chain, ChainEndSummary, HeldBlocks, TimelineAncestry, older_blocks_in, stored::StoredHistory,
-    verify_history, verify_state,
-};
+use axolotl_archive::{Archive, ArchiveError, ArchivedTimeline, RestoreRoute, TimelineId, compare};
+use axolotl_chain::{Chain, ChainEndSummary, TimelineAncestry, stored::StoredHistory};
 use axolotl_client::output::{self, UsageError};
-use axolotl_common::{BlockRanges, Epoch, Height, KeyPair, copies::shared_blocks, registry_backup};
+use axolotl_common::{BlockRanges, Epoch, Height, KeyPair, registry_backup};
 use axolotl_files::At;
 use axolotl_ledger::ChainSpec;
 use axolotl_registry::backup::Contents;
-use axolotl_service::backup_url::BackupUrl;
+use axolotl_service::{backup_url::BackupUrl, password::Password};
 use axolotl_settings::{Role, SettingSources, saved::SavedSettings};
 use tokio::time::Instant;
 
-use super::RestoreArgs;
+use super::{
+    RestoreArgs,
+    timeline::{self, timeline_of},
+};
 use crate::{
     backup::{
-        growth::growing_timelines,
-        single::{CHAIN, CLEAR, GENESIS, REGISTRY},
-        stored::{AccessArgs, ListedArchive, newest_backup_in, plain_directory, url_of},
-        target::all_backups_in,
+        growth::{growing_timelines, grown_timelines},
+        single::{CLEAR, GENESIS, REGISTRY},
+        singles::{self, FoundSingle, SnapshotFile},
+        stored::{AccessArgs, ListedArchive, plain_directory, url_of},
     },
-    history::{
-        archive::ArchivedBlocks,
-        snapshot::{SnapshotBlockReader, file_stream},
-    },
+    history::archive::ArchivedBlocks,
     snapshot::{genesis_of, read_file},
     up::StartupOptions,
 };
 
-/// An opened backup of any kind.
+/// All that a location holds of one chain.
 pub(super) struct Backup {
     pub(super) url: BackupUrl,
     pub(super) spec: Arc<ChainSpec>,
@@ -51,7 +50,15 @@ pub(super) struct Backup {
     /// The registry's backup. A bare snapshot has none. An archive is accepted without one if the
     /// site's own registry survives.
     pub(super) registry_backup: Option<RegistryBackup>,
-    blocks: BackupBlocks,
+    listed_archive: Option<Box<ListedArchive>>,
+    /// The snapshots of the single backups, the best last; or the bare snapshot.
+    pub(super) snapshots: Vec<SnapshotFile>,
+    /// How far the single backups reached whose snapshots are damaged.
+    ends_of_damaged_singles: Vec<ArchivedTimeline>,
+    /// The timelines that the archive marks as given up. The marks apply to single backups too.
+    pub(super) disowned_timelines: BTreeSet<TimelineId>,
+    /// Whether a continuous archiver wrote the archive. Only then may the restored chain adopt it.
+    pub(super) is_continuous: bool,
     /// When the backup's contents were listed. An archive's growth is measured from this time.
     contents_listed_at: Instant,
 }
@@ -65,46 +72,29 @@ pub(super) struct RegistryBackup {
     pub(super) authority_key: Option<KeyPair>,
 }
 
-/// Where a backup has the chain's state and blocks.
-enum BackupBlocks {
-    Archive(Box<ListedArchive>),
-    /// The snapshot file of a single backup, or a bare snapshot.
-    Single {
-        snapshot: PathBuf,
-        holdings: Box<HeldBlocks>,
-    },
+impl RegistryBackup {
+    fn decrypt(file: Vec<u8>, password: &Password) -> anyhow::Result<Self> {
+        let (authority_key, json) = registry_backup::decrypt(password, &file)?;
+        Ok(Self {
+            encrypted_file: file,
+            contents: serde_json::from_slice(&json)?,
+            authority_key,
+        })
+    }
 }
 
 /// A verified part of a backup: a snapshot, and the blocks that lead from it to block `chain_end`.
 pub(super) struct VerifiedBackupSpan {
     pub(super) chain_end: ChainEndSummary,
-    /// The archive's base and segments. `None` for a snapshot file, whose state is that of `chain_end`.
-    archive_snapshot_and_segments: Option<RestoreRoute>,
+    objects: SpanObjects,
 }
 
-/// Verifies the state in a snapshot file, and returns which blocks the file has.
-pub(super) fn snapshot_holdings(
-    snapshot: &Path,
-    spec: &Arc<ChainSpec>,
-) -> anyhow::Result<HeldBlocks> {
-    // The snapshot's last record says how many blocks the file holds below the block of its state,
-    // so those blocks need not be read now.
-    let recorded_count = File::open(snapshot).ok().and_then(older_blocks_in);
-    let (older_blocks, history) = read_file(snapshot, |file| match recorded_count {
-        Some(count) if count > 0 => Ok((count, verify_state(spec, file)?)),
-        // The last record is damaged, or counts no older block. Verifying the whole file reports
-        // the damage, if there is any.
-        _ => {
-            let (contents, history) = verify_history(spec, file)?;
-            Ok((contents.older_block_count, history))
-        }
-    })?;
-
-    let oldest = Height(history.height().0.saturating_sub(older_blocks));
-    Ok(HeldBlocks {
-        oldest_block_height: oldest.max(spec.origin().first_block()),
-        chain_end: history.position(),
-    })
+/// Where a span is stored.
+enum SpanObjects {
+    /// In a base and the segments above it.
+    Archive(Box<RestoreRoute>),
+    /// In a snapshot file, which has the state of the span's last block.
+    Snapshot(PathBuf),
 }
 
 /// Parses the location of a backup, and makes a directory's path absolute.
@@ -186,23 +176,64 @@ impl Backup {
         }
     }
 
+    /// Returns a backup without any part.
+    pub(super) fn new(url: BackupUrl, spec: Arc<ChainSpec>, genesis_file: PathBuf) -> Self {
+        Self {
+            url,
+            spec,
+            genesis_file,
+            registry_backup: None,
+            listed_archive: None,
+            snapshots: Vec::new(),
+            ends_of_damaged_singles: Vec::new(),
+            disowned_timelines: BTreeSet::new(),
+            is_continuous: false,
+            contents_listed_at: Instant::now(),
+        }
+    }
+
+    fn add_archive(&mut self, listed: ListedArchive) {
+        // In every release, only `backup --follow` writes segments.
+        self.is_continuous = !listed.catalog.segments.is_empty();
+        self.disowned_timelines
+            .clone_from(&listed.catalog.disowned_timelines);
+        self.listed_archive = Some(listed.into());
+    }
+
+    /// Adds the single backups of this chain. Fails if the backup has nothing but damaged ones.
+    fn add_singles(&mut self, found: Vec<FoundSingle>) -> anyhow::Result<()> {
+        let mut errors = Vec::new();
+        for (single, snapshot) in singles::open_ranked(found, &self.spec) {
+            match snapshot {
+                Ok(file) => self.snapshots.push(file),
+                Err(error) => {
+                    self.ends_of_damaged_singles.extend(single.claimed_end());
+                    errors.push(error);
+                }
+            }
+        }
+
+        let is_empty = self.snapshots.is_empty() && !self.is_archive();
+        let fatal_error = errors.pop_if(|_| is_empty);
+        for error in errors {
+            output::note(&format!("warning: {error:#}"));
+        }
+        fatal_error.map_or(Ok(()), Err)
+    }
+
     /// Opens a bare snapshot, and verifies its state.
     fn of_snapshot(snapshot: &Path, genesis: &Path) -> anyhow::Result<Self> {
         let (_, spec) = genesis_of(genesis)?;
-        let holdings = Box::new(snapshot_holdings(snapshot, &spec)?);
-        let snapshot = std::path::absolute(snapshot)?;
-        Ok(Self {
-            url: BackupUrl::Directory(snapshot.clone()),
-            spec,
-            genesis_file: genesis.to_owned(),
-            registry_backup: None,
-            blocks: BackupBlocks::Single { snapshot, holdings },
-            contents_listed_at: Instant::now(),
-        })
+        let file = SnapshotFile::open_verified(&std::path::absolute(snapshot)?, &spec)?;
+
+        let url = BackupUrl::Directory(file.path.clone());
+        let mut backup = Self::new(url, spec, genesis.to_owned());
+        backup.snapshots.push(file);
+        Ok(backup)
     }
 
-    /// Opens a single backup or an archive, and decrypts the registry's backup in it. An archive's
-    /// genesis is written to `work`.
+    /// Opens the archive and the single backups at a location, and decrypts the registry's backup.
+    /// An archive's genesis is written to `work`.
     fn open(
         source: &Path,
         access: &AccessArgs,
@@ -211,56 +242,95 @@ impl Backup {
         work: &Path,
     ) -> anyhow::Result<Self> {
         let url = absolute_url(source)?;
-        let single = plain_directory(&url).map(newest_backup_in).transpose()?;
-        let password = access.password()?;
         let name = || url.to_string();
-        let decrypt = |file: Vec<u8>| {
-            let (authority_key, json) =
-                registry_backup::decrypt(&password, &file).with_context(name)?;
-            let contents = serde_json::from_slice::<Contents>(&json).with_context(name)?;
-            anyhow::Ok(RegistryBackup {
-                encrypted_file: file,
-                contents,
-                authority_key,
-            })
-        };
-
-        if let Some(single) = single {
-            let registry = single.file(REGISTRY);
-            let genesis = single.file(GENESIS);
-            let snapshot = single.file(CHAIN);
-            let registry = Some(decrypt(fs::read(&registry).at("read", &registry)?)?);
-            return Ok(Self {
-                url,
-                registry_backup: registry,
-                ..Self::of_snapshot(&snapshot, &genesis)?
-            });
+        let found = singles::find(&url)?;
+        let has_archive = plain_directory(&url).is_none();
+        if !has_archive && found.is_empty() {
+            return Err(ArchiveError::NoArchive).with_context(name);
         }
 
-        let listed = ListedArchive::open(&url, access, &password, sources)?;
-        let registry = match listed.archive.registry() {
-            Ok(file) => Some(decrypt(file)?),
+        let password = access.password()?;
+        let listed = has_archive
+            .then(|| ListedArchive::open(&url, access, &password, sources))
+            .transpose()?;
+
+        // A run that was interrupted may have left an archive that does not even have the genesis.
+        let (genesis_file, spec) = match &listed {
+            Some(listed) if !listed.timelines.is_empty() || found.is_empty() => {
+                let file = work.join(GENESIS);
+                let spec = listed.write_genesis(&file).with_context(name)?;
+                (file, spec)
+            }
+            _ => singles::read_genesis(&found).with_context(name)?,
+        };
+
+        let mut backup = Self::new(url, spec, genesis_file);
+        if let Some(listed) = listed {
+            backup.add_archive(listed);
+        }
+        backup.add_singles(found)?;
+        backup.registry_backup = backup.read_registry_backup(&password, site_has_registry)?;
+
+        // The chain's own archive has no segment yet if no block has followed its base.
+        let saved_url = backup
+            .settings()
+            .and_then(|saved| saved.get(Role::Registry, "BACKUP_URL"));
+        let is_chains_archive = saved_url.is_some_and(|url| backup.is_archive_at(&url.value));
+        backup.is_continuous |= is_chains_archive;
+        Ok(backup)
+    }
+
+    /// Returns the snapshot of the single backup that is better than all that the archive has.
+    fn best_single(&self) -> Option<&SnapshotFile> {
+        let archived = self.archived_timelines().iter();
+        let archived = archived.filter_map(|branch| branch.newest_readable_block.as_ref());
+        let copies = self.snapshots.iter().map(SnapshotFile::end).chain(archived);
+        let live = copies
+            .clone()
+            .filter(|copy| !self.disowned_timelines.contains(&timeline_of(copy)));
+
+        // Of equal copies the last is taken: the archive, or else the single backup taken last.
+        let best = timeline::best(live).or_else(|| timeline::best(copies))?;
+        self.snapshots
+            .iter()
+            .find(|file| std::ptr::eq(file.end(), best))
+    }
+
+    /// Decrypts the registry's backup that belongs to the best copy of the chain.
+    fn read_registry_backup(
+        &self,
+        password: &Password,
+        site_has_registry: bool,
+    ) -> anyhow::Result<Option<RegistryBackup>> {
+        let archived = match self.archive() {
+            Some(archive) if self.best_single().is_none() => archive.registry(),
+            _ => {
+                let single = self.best_single().ok_or(ArchiveError::NoArchive)?;
+                let path = single.path.with_file_name(REGISTRY);
+                let file = fs::read(&path).at("read", &path)?;
+                let decrypted = RegistryBackup::decrypt(file, password);
+                return decrypted
+                    .map(Some)
+                    .with_context(|| path.display().to_string());
+            }
+        };
+
+        let url = &self.url;
+        match archived {
+            Ok(file) => RegistryBackup::decrypt(file, password)
+                .map(Some)
+                .with_context(|| url.to_string()),
             Err(error) if site_has_registry && error.lost_object().is_some() => {
                 output::note(&format!(
                     "warning: {url}: {error}; the site's own registry is used"
                 ));
-                None
+                Ok(None)
             }
             Err(error @ ArchiveError::Damaged { .. }) => bail!(
                 "{url}: {error}. Delete it to use the registry's previous backup, which may have older settings"
             ),
             Err(error) => bail!("{url}: the registry's backup: {error}"),
-        };
-
-        let genesis_file = work.join(GENESIS);
-        Ok(Self {
-            registry_backup: registry,
-            spec: listed.write_genesis(&genesis_file).with_context(name)?,
-            url,
-            genesis_file,
-            blocks: BackupBlocks::Archive(listed.into()),
-            contents_listed_at: Instant::now(),
-        })
+        }
     }
 
     /// Opens the archive to which the restored chain will write, unless that is this backup.
@@ -295,14 +365,11 @@ impl Backup {
                 listed.archive.genesis() == self.spec.chain.genesis_hash,
                 "{url} is the archive of another chain"
             );
-            Ok(Self {
-                url,
-                spec: Arc::clone(&self.spec),
-                genesis_file: self.genesis_file.clone(),
-                registry_backup: None,
-                blocks: BackupBlocks::Archive(listed.into()),
-                contents_listed_at: Instant::now(),
-            })
+            let mut archive = Self::new(url, Arc::clone(&self.spec), self.genesis_file.clone());
+            archive.add_archive(listed);
+            archive.add_singles(singles::find(&archive.url)?)?;
+            archive.is_continuous = true;
+            Ok(archive)
         };
         match open() {
             Ok(archive) => Some(archive),
@@ -316,43 +383,24 @@ impl Backup {
         }
     }
 
-    /// Returns the snapshot files of the chain's other single backups in the directory that the
-    /// operator named, the newest first.
-    pub(super) fn earlier_snapshots(&self) -> Vec<PathBuf> {
-        let (BackupUrl::Directory(directory), Some(own_snapshot)) = (&self.url, self.snapshot())
-        else {
-            return Vec::new();
-        };
-        let manifests = all_backups_in(directory).into_iter().rev();
-        manifests
-            .filter(|manifest| manifest.genesis_hash == self.spec.chain.genesis_hash)
-            .map(|manifest| directory.join(manifest.directory_name).join(CHAIN))
-            .filter(|snapshot| snapshot != own_snapshot)
-            .collect()
-    }
-
     /// Returns the chain's settings, if the registry saved them with its backup.
     pub(super) fn settings(&self) -> Option<&SavedSettings> {
         self.registry_backup.as_ref()?.contents.settings.as_ref()
     }
 
     pub(super) fn is_archive(&self) -> bool {
-        matches!(self.blocks, BackupBlocks::Archive(_))
+        self.listed_archive.is_some()
     }
 
     /// Returns the archive, if the backup has one.
     pub(super) fn archive(&self) -> Option<&Arc<Archive>> {
-        match &self.blocks {
-            BackupBlocks::Archive(listed) => Some(&listed.archive),
-            BackupBlocks::Single { .. } => None,
-        }
+        Some(&self.listed_archive.as_ref()?.archive)
     }
 
-    /// Returns the backup's snapshot file, or `None` for an archive.
-    pub(super) fn snapshot(&self) -> Option<&Path> {
-        match &self.blocks {
-            BackupBlocks::Archive(_) => None,
-            BackupBlocks::Single { snapshot, .. } => Some(snapshot),
+    fn archived_timelines(&self) -> &[ArchivedTimeline] {
+        match &self.listed_archive {
+            Some(listed) => &listed.timelines,
+            None => &[],
         }
     }
 
@@ -362,40 +410,62 @@ impl Backup {
             && absolute_url(Path::new(url)).is_ok_and(|url| url.to_string() == self.url.to_string())
     }
 
-    /// Returns the backup's timelines, the latest last.
-    pub(super) fn branches(&self) -> Vec<ArchivedTimeline> {
-        match &self.blocks {
-            BackupBlocks::Archive(listed) => listed.timelines.clone(),
-            BackupBlocks::Single { holdings, .. } => {
-                let position: &ChainEndSummary = &holdings.chain_end;
-                vec![ArchivedTimeline {
-                    id: position.timelines.current().into(),
-                    highest_listed_height: position.height,
-                    newest_readable_block: Some(position.clone()),
-                    is_disowned: false,
-                }]
-            }
+    /// Returns the archive's timelines, and then that of each snapshot file, the best first. Each
+    /// comes with the location that an operator would name to restore it.
+    pub(super) fn located_branches(&self) -> Vec<(String, ArchivedTimeline)> {
+        let url = self.url.to_string();
+        let archived = self.archived_timelines().iter().cloned();
+        let mut branches: Vec<_> = archived.map(|branch| (url.clone(), branch)).collect();
+
+        for file in self.snapshots.iter().rev() {
+            let is_bare = matches!(&self.url, BackupUrl::Directory(path) if *path == file.path);
+            let location = match file.path.parent() {
+                Some(directory) if !is_bare => directory.display().to_string(),
+                _ => url.clone(),
+            };
+            let branch = ArchivedTimeline {
+                id: timeline_of(file.end()),
+                highest_listed_height: file.end().height,
+                newest_readable_block: Some(file.end().clone()),
+                is_disowned: false,
+            };
+            branches.push((location, branch));
         }
+        for branch in &self.ends_of_damaged_singles {
+            branches.push((url.clone(), branch.clone()));
+        }
+
+        for (_, branch) in &mut branches {
+            branch.is_disowned = self.disowned_timelines.contains(&branch.id);
+        }
+        branches
+    }
+
+    /// Returns [`Self::located_branches`] without the locations.
+    pub(super) fn branches(&self) -> Vec<ArchivedTimeline> {
+        let located = self.located_branches().into_iter();
+        located.map(|(_, branch)| branch).collect()
     }
 
     /// Returns whether this is an archive that has a different block at the height of `copy`, the
     /// last block of another copy of the chain.
     pub(super) fn contradicts(&self, copy: &ChainEndSummary) -> anyhow::Result<bool> {
-        let BackupBlocks::Archive(listed) = &self.blocks else {
+        let Some(archive) = self.archive() else {
             return Ok(false);
         };
-        match compare(&listed.archive, copy) {
+        match compare(archive, copy) {
             Err(ArchiveError::Forked(_)) => Ok(true),
             compared => Ok(compared.map(|()| false)?),
         }
     }
 
-    /// Returns the highest epoch that occurs in the backup.
+    /// Returns the highest epoch that occurs in the backup, also on a disowned timeline.
     pub(super) fn highest_epoch(&self) -> Epoch {
-        match &self.blocks {
-            BackupBlocks::Archive(listed) => listed.highest_epoch(),
-            BackupBlocks::Single { holdings, .. } => holdings.chain_end.next_block_epoch,
-        }
+        let epochs = self.branches().into_iter().map(|branch| {
+            let end = branch.newest_readable_block;
+            end.map_or(branch.id.first_epoch, |end| end.next_block_epoch)
+        });
+        epochs.max().unwrap_or_default()
     }
 
     /// Verifies and returns the span that ends nearest to `target`, but not above it, on the chain
@@ -405,107 +475,115 @@ impl Backup {
         timelines: &TimelineAncestry,
         target: Height,
     ) -> anyhow::Result<Option<VerifiedBackupSpan>> {
-        Ok(match &mut self.blocks {
-            BackupBlocks::Archive(listed) => {
-                let verified = listed
-                    .verify(&self.spec, |verifier| verifier.route(timelines, target))
-                    .with_context(|| self.url.to_string())?;
-                for error in listed.lost_objects.drain(..) {
-                    output::note(&format!("warning: {error}"));
-                }
-                verified.map(|(route, end)| VerifiedBackupSpan {
-                    chain_end: end,
-                    archive_snapshot_and_segments: Some(route),
-                })
+        let mut archived = None;
+        if let Some(listed) = &mut self.listed_archive {
+            let verified = listed
+                .verify(&self.spec, |verifier| verifier.route(timelines, target))
+                .with_context(|| self.url.to_string())?;
+            for error in listed.lost_objects.drain(..) {
+                output::note(&format!("warning: {error}"));
             }
-            BackupBlocks::Single { holdings, .. } => {
-                let position = &holdings.chain_end;
-                let is_usable = position.height <= target
-                    && timelines.includes_state_of(&position.timelines, position.height);
-                is_usable.then(|| VerifiedBackupSpan {
-                    chain_end: position.clone(),
-                    archive_snapshot_and_segments: None,
-                })
-            }
-        })
+            archived = verified.map(|(route, end)| VerifiedBackupSpan {
+                chain_end: end,
+                objects: SpanObjects::Archive(route.into()),
+            });
+        }
+
+        let archived_height = archived.as_ref().map(|span| span.chain_end.height);
+        let is_nearer = |file: &&SnapshotFile| {
+            let end = file.end();
+            let last_shared = timelines.last_shared_height(&end.timelines);
+            let highest_usable = last_shared.map_or(target, |last| last.min(target));
+            end.height <= highest_usable && Some(end.height) > archived_height
+        };
+        let mut nearer: Vec<&SnapshotFile> = self.snapshots.iter().filter(is_nearer).collect();
+
+        // A snapshot of another restart at the same block has the same state but different epoch
+        // records, so it is the last choice for that block.
+        nearer.sort_by_key(|file| {
+            let end = file.end();
+            let is_on_chain = timelines.includes_state_of(&end.timelines, end.height);
+            (end.height, is_on_chain)
+        });
+        let is_intact = |file: &&SnapshotFile| {
+            file.is_state_verified
+                || SnapshotFile::open_verified(&file.path, &self.spec)
+                    .inspect_err(|error| output::note(&format!("warning: {error:#}")))
+                    .is_ok()
+        };
+        let nearest = nearer.into_iter().rfind(is_intact);
+
+        let of_snapshot = nearest.map(|file| VerifiedBackupSpan {
+            chain_end: file.end().clone(),
+            objects: SpanObjects::Snapshot(file.path.clone()),
+        });
+        Ok(of_snapshot.or(archived))
     }
 
-    /// Returns a reader of the backup's blocks that belong to the chain with these timelines. The
+    /// Returns a reader of the archive's blocks that belong to the chain with these timelines. The
     /// blocks are not verified.
-    pub(super) fn history(&self, timelines: &TimelineAncestry) -> Box<dyn StoredHistory> {
-        let spec = Arc::clone(&self.spec);
-        match &self.blocks {
-            BackupBlocks::Archive(listed) => Box::new(ArchivedBlocks::new(
-                Arc::clone(&listed.archive),
-                spec,
-                &listed.catalog,
-                timelines,
-            )),
-            BackupBlocks::Single { snapshot, holdings } => {
-                let held = BlockRanges::of(holdings.oldest_block_height, holdings.chain_end.height);
-                let shared = shared_blocks(timelines, &holdings.chain_end.timelines, &held);
-                Box::new(SnapshotBlockReader::new(
-                    file_stream(snapshot.clone(), spec),
-                    shared,
-                ))
-            }
-        }
+    pub(super) fn archived_history(
+        &self,
+        timelines: &TimelineAncestry,
+    ) -> Option<Box<dyn StoredHistory>> {
+        let listed = self.listed_archive.as_ref()?;
+        Some(Box::new(ArchivedBlocks::new(
+            Arc::clone(&listed.archive),
+            Arc::clone(&self.spec),
+            &listed.catalog,
+            timelines,
+        )))
     }
 
     /// Returns the blocks whose packs the archive has lost, on the chain with these timelines.
     pub(super) fn lost_packs(&self, timelines: &TimelineAncestry) -> BlockRanges {
-        match &self.blocks {
-            BackupBlocks::Archive(listed) => listed.catalog.lost_packs(timelines),
-            BackupBlocks::Single { .. } => BlockRanges::default(),
+        match &self.listed_archive {
+            Some(listed) => listed.catalog.lost_packs(timelines),
+            None => BlockRanges::default(),
         }
     }
 
     /// Imports the snapshot at which a span starts into a new chain.
     pub(super) fn load_base(&self, span: &VerifiedBackupSpan, chain: &Chain) -> anyhow::Result<()> {
-        match (&self.blocks, &span.archive_snapshot_and_segments) {
-            (BackupBlocks::Archive(listed), Some(route)) => {
-                listed
-                    .archive
-                    .read_base(&route.base_snapshot, |snapshot| {
-                        chain.snapshots().import_state(snapshot)
-                    })??;
+        match &span.objects {
+            SpanObjects::Archive(route) => {
+                let archive = self.archive().context("the span is of another backup")?;
+                archive.read_base(&route.base_snapshot, |snapshot| {
+                    chain.snapshots().import_state(snapshot)
+                })??;
                 Ok(())
             }
-            (BackupBlocks::Single { snapshot, .. }, _) => {
-                read_file(snapshot, |file| Ok(chain.snapshots().import_state(file)?)).map(drop)
+            SpanObjects::Snapshot(path) => {
+                read_file(path, |file| Ok(chain.snapshots().import_state(file)?)).map(drop)
             }
-            (BackupBlocks::Archive(_), None) => bail!("the blocks are not of this archive"),
         }
     }
 
     /// Executes the blocks of a span on a chain that [`Self::load_base`] has prepared.
     pub(super) fn replay(&self, span: &VerifiedBackupSpan, chain: &Chain) -> anyhow::Result<()> {
-        let (BackupBlocks::Archive(listed), Some(route)) =
-            (&self.blocks, &span.archive_snapshot_and_segments)
-        else {
+        let (Some(archive), SpanObjects::Archive(route)) = (self.archive(), &span.objects) else {
             return Ok(());
         };
         let bar = output::long_bar(route.segments_with_last_height.len() as u64).with_finish(CLEAR);
-        bar.wrap_iter(listed.archive.blocks(route))
+        bar.wrap_iter(archive.blocks(route))
             .try_for_each(|blocks| Ok(chain.importer().replay(&blocks?)?))
     }
 
     /// Fails if the archive has grown since it was opened, which shows that the old site still
-    /// runs. Waits long enough for a running archiver to add blocks.
+    /// runs. If it has a continuous archiver, waits long enough for that to add blocks.
     pub(super) async fn ensure_not_growing(&self) -> anyhow::Result<()> {
-        let BackupBlocks::Archive(listed) = &self.blocks else {
+        let Some(archive) = self.archive() else {
             return Ok(());
         };
-        let growing = growing_timelines(
-            &listed.archive,
-            &self.spec,
-            &listed.timelines,
-            self.contents_listed_at,
-        )
-        .await
-        .with_context(|| self.url.to_string())?;
+        let listed = self.archived_timelines();
+        let growing = if self.is_continuous {
+            growing_timelines(archive, &self.spec, listed, self.contents_listed_at).await
+        } else {
+            grown_timelines(archive, listed)
+        };
+
         ensure!(
-            growing.is_empty(),
+            growing.with_context(|| self.url.to_string())?.is_empty(),
             "{} still grows, so the old site runs, and a restore would fork its chain; stop that site first",
             self.url
         );

@@ -47,7 +47,8 @@ use crate::{
 const MAX_BATCH_BLOCKS: u64 = 4_096;
 /// A batch ends with the block that brings it to this size.
 const MAX_BATCH_BYTES: usize = 16 << 20;
-const INTERRUPTED_MESSAGE: &str = "interrupted; keep the backup and the old disks in place, and repeat this command or leave it to the registry";
+const INTERRUPTED_MESSAGE: &str =
+    "interrupted; keep the backup and the old disks in place, and repeat this command";
 
 /// Several sources of one chain's blocks. A block is read from the first source that has it with
 /// its receipts, or without receipts if no source has them.
@@ -220,8 +221,8 @@ fn open_source(
             Box::new(SnapshotBlockReader::new(stream, planned_blocks.clone()))
         }
         location => archive_at(location, &restore.survey)
-            .expect("a readable source is a directory, a snapshot or a surveyed archive")
-            .history(&restore.plan.last_kept_block.timelines),
+            .and_then(|backup| backup.archived_history(&restore.plan.last_kept_block.timelines))
+            .expect("a readable source is a directory, a snapshot or a surveyed archive"),
     };
     Ok(Box::new(PlannedBlocksOnlyHistory {
         source: history,
@@ -407,7 +408,7 @@ impl DeferredHistoryDelivery {
             missing
         } else {
             output::note(&format!(
-                "The chain takes transactions. Restoring {to_serve}; if you interrupt this, the registry or a repeated command continues."
+                "The chain takes transactions. Restoring {to_serve}; if you interrupt this, repeat the command."
             ));
             reader.serve(Box::new(self.sources)).await?
         };

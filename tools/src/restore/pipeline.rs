@@ -341,10 +341,10 @@ fn saved_settings(
     });
     let mut backup_settings = backup.and_then(Backup::settings).cloned();
 
-    // A chain that is restored from a one-off backup must not write to its former continuous
-    // archive. A restore picks an archive's latest timeline by default, so the new timeline would
-    // hide the archive's later blocks or, after a restore drill, the production chain.
-    if backup.is_some_and(|backup| !backup.is_archive())
+    // A chain that is restored from a backup that no archiver wrote must write neither to that
+    // backup nor to its former continuous archive. A restore picks the latest timeline by default,
+    // so the new one would hide the archive's later blocks or, after a drill, the production chain.
+    if backup.is_some_and(|backup| !backup.is_continuous)
         && let Some(url) = backup_settings
             .as_mut()
             .and_then(|saved| saved.remove(Role::Registry, "BACKUP_URL"))
@@ -409,7 +409,7 @@ pub(super) async fn run(
 
     let archive_url = backup
         .as_ref()
-        .filter(|backup| backup.is_archive())
+        .filter(|backup| backup.is_continuous)
         .map(|backup| backup.url.to_string());
     let is_registry_running = site::registry_client(&startup, &settings.sources).is_some();
     let are_settings_known = !matches!(target, RestoreTarget::Site)

@@ -1,8 +1,9 @@
 //! Chooses the restore procedure that loses the fewest blocks (decision 58). This module is pure.
 //!
 //! A *copy* of the chain is a node's disk or a backup, and its [`ChainEndSummary`] describes its last
-//! block. The *best* copy is the one with the highest [`rank`]. A *survivor* is a validator that
-//! the site can start, and that can safely vote on the block after the best copy's last one.
+//! block. The *best* copy is the one with the highest [`ChainEndSummary::rank`]. A *survivor* is a
+//! validator that the site can start, and that can safely vote on the block after the best copy's
+//! last one.
 //!
 //! The main danger is an *old copy*: a disk that was rolled back, for example to a VM snapshot. It
 //! has forgotten votes that its key has signed, so its validator could double-sign.
@@ -10,7 +11,7 @@
 use std::collections::BTreeSet;
 
 use axolotl_chain::ChainEndSummary;
-use axolotl_common::{CommitCertificate, Epoch, Height};
+use axolotl_common::{CommitCertificate, Height};
 use axolotl_consensus::{OwnVoteLogRange, SignedVote};
 use axolotl_storage::data_dir::VolumeIdentity;
 use serde::Serialize;
@@ -157,16 +158,6 @@ pub(super) fn find_repairable_disk<'a>(
         let had_later_blocks = log.is_some_and(|log| log.highest_block_ever_held > best.height);
         had_later_blocks && disk.position().height < highest_head
     })
-}
-
-/// Returns the key that orders copies of a chain: timeline, height, epoch. The timeline comes
-/// first, because a node on an abandoned timeline may have the higher head.
-pub(super) fn rank(position: &ChainEndSummary) -> (Epoch, Height, Epoch) {
-    (
-        position.timelines.current().first_epoch,
-        position.height,
-        position.next_block_epoch,
-    )
 }
 
 /// Returns the site's validators that can continue the chain that ends at `end`. Several disks

@@ -1,10 +1,10 @@
 //! Turns a survey and the operator's flags into a plan: which timeline, which procedure, and for a
 //! restart which block and which epoch.
 //!
-//! A *copy* of the chain is a disk or an archived timeline, represented by the [`ChainEndSummary`] of its
-//! last readable block. The *best* copy is the one with the highest [`rank`]. The *base* of a
-//! restart is the block from which the new validators continue. A timeline is *disowned* if the
-//! operator has given it up with `axolotl backup disown`.
+//! A *copy* of the chain is a disk, a single backup or an archived timeline, represented by the
+//! [`ChainEndSummary`] of its last readable block. The *best* copy is the one with the highest
+//! [`ChainEndSummary::rank`]. The *base* of a restart is the block from which the new validators
+//! continue. A timeline is *disowned* if the operator has given it up with `axolotl backup disown`.
 
 use std::cmp::Reverse;
 
@@ -17,7 +17,7 @@ use axolotl_common::{Epoch, Frontier, FrontierGap, Height, membership::MAX_EPOCH
 use super::{
     RestoreArgs,
     backup::{Backup, VerifiedBackupSpan},
-    plan::{self, RestoreProcedure, SurvivingDisk, rank},
+    plan::{self, RestoreProcedure, SurvivingDisk},
     repeat::{EarlierChainRestart, RequestedRestartBlock},
     survey::{RestoreSurvey, knows_timeline},
     timeline::{self, TimelineSelector, timeline_of},
@@ -184,7 +184,7 @@ fn newest_in_site(survey: &RestoreSurvey) -> Option<&ChainEndSummary> {
         .filter(|disk| disk.belongs_to_restored_site);
     in_site
         .map(SurvivingDisk::position)
-        .max_by_key(|copy| rank(copy))
+        .max_by_key(|copy| copy.rank())
 }
 
 /// Returns the block from which the flags ask to restart. `site_copy` is the site's newest disk.
@@ -278,7 +278,7 @@ fn repeated_restart(
 
 /// The timelines that a plan can continue.
 struct CandidateTimelines {
-    /// The timelines in the backup.
+    /// The timelines of the archive, and then that of each single backup.
     timelines_in_backup: Vec<ArchivedTimeline>,
     /// The last readable block of each of those timelines, and of each disk.
     last_readable_blocks: Vec<ChainEndSummary>,
@@ -328,8 +328,7 @@ impl CandidateTimelines {
 
     /// Returns the best copy of the latest timeline.
     fn latest(&self) -> Option<&ChainEndSummary> {
-        let id = timeline::latest(self.last_readable_blocks.iter())?;
-        self.copies_on(id).max_by_key(|copy| rank(copy))
+        timeline::best(self.last_readable_blocks.iter())
     }
 
     /// Chooses the named timeline, or else the latest.
@@ -384,7 +383,7 @@ impl CandidateTimelines {
 
         let best = self
             .copies_on(id)
-            .max_by_key(|copy| rank(copy))
+            .max_by_key(|copy| copy.rank())
             .expect("the timeline is that of a copy");
         let archived = self
             .timelines_in_backup
@@ -504,7 +503,7 @@ fn plan_new_restore(
         .collect();
     let copies = candidates.latest().into_iter().chain(&destination_copies);
     let latest = copies
-        .max_by_key(|copy| rank(copy))
+        .max_by_key(|copy| copy.rank())
         .unwrap_or(&chosen.best_readable_head);
 
     match restart_epoch(&plan.last_kept_block, latest, survey.highest_epoch()) {

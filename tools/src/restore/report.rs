@@ -76,7 +76,7 @@ pub(super) struct RestoreReport {
 
 /// The kind of a disk whose blocks contradict the archive.
 const FORKED_KIND: &str = "forked";
-/// The kind of an archived timeline that was given up with `backup disown`.
+/// The kind of a backup whose timeline was given up with `backup disown`.
 const DISOWNED_KIND: &str = "disowned";
 
 /// A disk, or one timeline of a backup: a row of the table `FOUND`.
@@ -137,7 +137,7 @@ fn surviving_copies(survey: &RestoreSurvey, plan: &RestorePlan) -> Vec<Surviving
     }
 
     for backup in survey.backups() {
-        for branch in backup.branches() {
+        for (location, branch) in backup.located_branches() {
             let Some(end) = &branch.newest_readable_block else {
                 continue;
             };
@@ -147,7 +147,7 @@ fn surviving_copies(survey: &RestoreSurvey, plan: &RestorePlan) -> Vec<Surviving
                 "backup"
             };
             copies.push(SurvivingChainCopy {
-                label_or_location: backup.url.to_string(),
+                label_or_location: location,
                 kind,
                 last_block: end.into(),
             });

@@ -16,13 +16,8 @@ use axolotl_common::{
 };
 use axolotl_ledger::ChainSpec;
 
-use super::{
-    backup::{Backup, snapshot_holdings},
-    plan::SurvivingDisk,
-    planning::RestorePlan,
-    survey::RestoreSurvey,
-};
-use crate::{backup::single::SingleBackupDir, snapshot::genesis_of};
+use super::{backup::Backup, plan::SurvivingDisk, planning::RestorePlan, survey::RestoreSurvey};
+use crate::{backup::singles::SnapshotFile, snapshot::genesis_of};
 
 /// Where a source is read.
 #[derive(Clone)]
@@ -163,34 +158,38 @@ impl HistorySources {
         );
     }
 
-    /// Adds a backup. `archive_location` applies unless the backup is a snapshot file.
+    /// Returns the planned chain's blocks that no source has so far.
+    fn missing_blocks(&self) -> BlockRanges {
+        self.copies()
+            .missing(&BlockRanges::of(self.first_height, self.last_height))
+    }
+
+    /// Adds a backup's archive as `archive_location`, and then its snapshot files.
     fn add_backup(&mut self, backup: &Backup, archive_location: HistorySourceLocation) {
-        let location = match backup.snapshot() {
-            Some(path) => {
-                HistorySourceLocation::Snapshot(path.to_owned(), Arc::clone(&backup.spec))
-            }
-            None => archive_location,
-        };
-        self.add(location, &backup.history(&self.timelines).holds());
+        if let Some(archived) = backup.archived_history(&self.timelines) {
+            self.add(archive_location, &archived.holds());
+        }
         self.blocks_in_missing_archive_packs = self
             .blocks_in_missing_archive_packs
             .union(&backup.lost_packs(&self.timelines));
+
+        // A directory may have years of daily backups. The best one stands in for a damaged source,
+        // and the others count only if they add a block.
+        for (index, file) in backup.snapshots.iter().rev().enumerate() {
+            let blocks = self.shared_with(file.held_blocks.oldest_block_height, file.end());
+            if index == 0 || !blocks.intersection(&self.missing_blocks()).is_empty() {
+                let spec = Arc::clone(&backup.spec);
+                self.add(
+                    HistorySourceLocation::Snapshot(file.path.clone(), spec),
+                    &blocks,
+                );
+            }
+        }
     }
 
-    /// Adds a snapshot file that the command was not asked to restore, unless it is known to have
-    /// no block that the other sources lack.
+    /// Adds a snapshot file that the command was not asked to restore, if blocks are missing.
     fn add_snapshot(&mut self, path: &Path, survey: &RestoreSurvey) -> anyhow::Result<()> {
-        let missing = self
-            .copies()
-            .missing(&BlockRanges::of(self.first_height, self.last_height));
-
-        // A backup's manifest lists the snapshot's blocks, which saves opening the file.
-        let backup_dir = path.parent().map(SingleBackupDir::at);
-        let manifest = backup_dir.and_then(|backup| backup.manifest().ok());
-        let adds_nothing = manifest
-            .as_ref()
-            .is_some_and(|manifest| manifest.blocks().intersection(&missing).is_empty());
-        if missing.is_empty() || adds_nothing {
+        if self.missing_blocks().is_empty() {
             return Ok(());
         }
 
@@ -198,21 +197,9 @@ impl HistorySources {
             Some(backup) => Arc::clone(&backup.spec),
             None => genesis_of(&survey.genesis_file(path.parent())?)?.1,
         };
-
-        // Manifests written by version 0.6 do not list the timelines, which show what blocks the
-        // snapshot shares with the restored chain. With such a manifest, or with none, the
-        // timelines must be read from the snapshot's state.
-        let blocks = match manifest.and_then(|manifest| manifest.blocks_on(&self.timelines)) {
-            Some(blocks) => blocks,
-            None => {
-                let holdings = snapshot_holdings(path, &spec)?;
-                self.shared_with(holdings.oldest_block_height, &holdings.chain_end)
-            }
-        };
-        self.add(
-            HistorySourceLocation::Snapshot(path.to_owned(), spec),
-            &blocks,
-        );
+        let file = SnapshotFile::open(path, &spec)?;
+        let blocks = self.shared_with(file.held_blocks.oldest_block_height, file.end());
+        self.add(HistorySourceLocation::Snapshot(file.path, spec), &blocks);
         Ok(())
     }
 

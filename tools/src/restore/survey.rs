@@ -32,13 +32,12 @@ use crate::{
 /// Everything that survives of a chain, in the site and outside it.
 #[derive(Default)]
 pub(super) struct RestoreSurvey {
-    /// The archive, single backup or snapshot file that the command restores from.
+    /// The archive and single backups, or the snapshot file, that the command restores from.
     pub(super) backup: Option<Backup>,
     /// The archive to which the restored chain will write, if it exists and is not `backup`.
     /// No plan continues from it, but its epochs and its old blocks count.
     pub(super) destination_archive: Option<Backup>,
-    /// Snapshot files that may have old blocks: earlier backups in the directory of `backup`, and
-    /// the sources of the site's last restore.
+    /// Snapshot files that the site's last restore has read, and that may have old blocks.
     pub(super) other_snapshots: Vec<PathBuf>,
     /// The site's disks, and those of `--disk`.
     pub(super) disks: Vec<SurvivingDisk>,
@@ -154,7 +153,6 @@ impl RestoreSurvey {
                 survey.registry_stores.push(stored);
             }
             survey.destination_archive = backup.open_destination_archive(args, startup, sources);
-            survey.other_snapshots = backup.earlier_snapshots();
             survey.backup = Some(backup);
         }
 
@@ -204,10 +202,9 @@ impl RestoreSurvey {
         let mut surveyed_paths: Vec<PathBuf> = self
             .backup
             .iter()
-            .filter_map(Backup::snapshot)
-            .map(Path::to_owned)
+            .flat_map(|backup| &backup.snapshots)
+            .map(|file| file.path.clone())
             .collect();
-        surveyed_paths.extend(self.other_snapshots.iter().cloned());
         for disk in self
             .disks
             .iter()

@@ -74,6 +74,16 @@ pub(super) fn latest<'a>(copies: impl Iterator<Item = &'a ChainEndSummary>) -> O
         .map(timeline_of)
 }
 
+/// Returns the copy with the highest rank on the [`latest`] timeline.
+pub(super) fn best<'a>(
+    copies: impl Iterator<Item = &'a ChainEndSummary> + Clone,
+) -> Option<&'a ChainEndSummary> {
+    let id = latest(copies.clone())?;
+    copies
+        .filter(|copy| timeline_of(copy) == id)
+        .max_by_key(|copy| copy.rank())
+}
+
 #[cfg(test)]
 mod tests {
     use axolotl_common::{Hash, Height, Timeline};

@@ -5,7 +5,7 @@
 
 use axolotl_chain::{HeldBlocks, Timeline, TimelineAncestry};
 use axolotl_common::{
-    Hash, Member, NodeId, Origin, PublicKey, Signature, VolumeId,
+    Epoch, Hash, Member, NodeId, Origin, PublicKey, Signature, VolumeId,
     membership::MAX_EPOCH_STEP,
     owners::{Owner, OwnersCharter, Ownership, Revocation},
 };
@@ -212,7 +212,7 @@ fn disks_and_backups_are_ranked_by_timeline_then_height_then_epoch() {
         in_epoch(11),
         position(LAST + 1, false),
     ];
-    assert!(copies.is_sorted_by(|a, b| rank(a) < rank(b)));
+    assert!(copies.is_sorted_by(|a, b| a.rank() < b.rank()));
 }
 
 #[test]
@@ -350,7 +350,7 @@ impl World {
         let copies = disks.iter().map(SurvivingDisk::position).chain(&archived);
         let best = match mutant {
             Mutant::RankedByHeight => copies.max_by_key(|copy| copy.height),
-            _ => copies.max_by_key(|copy| rank(copy)),
+            _ => copies.max_by_key(|copy| copy.rank()),
         };
 
         let mut end = best.unwrap().clone();

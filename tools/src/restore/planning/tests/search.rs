@@ -1,24 +1,37 @@
 //! Random sequences of an operator's restores, planned by the real code.
 //!
 //! A site of one validator makes blocks, prunes them, is copied, lost and restored. The operator
-//! picks any block of any timeline, and often repeats the last command. Backups and followers are
-//! disks outside the site. The oracle knows which timeline decided each block, and counts block by
-//! block. A mutant is the real code with one fact hidden from it.
+//! picks any block of any timeline, and often repeats the last command. Every command is given the
+//! disks of followers, and a directory of single backups of all timelines. The oracle knows which
+//! timeline decided each block, and counts block by block. A mutant is the real code with one fact
+//! hidden from it.
 //!
 //! `AXOLOTL_SEED` is the first seed, and `AXOLOTL_CASES` their number.
+
+mod singles;
+
+use std::{
+    path::PathBuf,
+    sync::{Arc, LazyLock},
+};
 
 use axolotl_chain::HeldBlocks;
 use axolotl_common::{
     Epoch, Hash, Height, Member, NodeId, Origin, PublicKey, Timeline, TimelineAncestry, VolumeId,
     membership::MAX_EPOCH_STEP,
 };
+use axolotl_ledger::ChainSpec;
+use axolotl_service::backup_url::BackupUrl;
 use axolotl_storage::data_dir::VolumeIdentity;
+use axolotl_test_chain::spec_of;
 use rand::{RngExt, SeedableRng, seq::IndexedRandom};
 use rand_chacha::ChaCha8Rng;
 
 use crate::{
+    backup::singles::SnapshotFile,
     restore::{
         RestoreArgs,
+        backup::Backup,
         plan::{RestoreProcedure, SurvivingDisk},
         planning::{self, RestorePlan},
         sources::{HistorySourceLocation, HistorySources},
@@ -44,6 +57,8 @@ enum Mutant {
     RepeatRestarts,
     /// The epoch takes half of the free numbers.
     NumbersHalved,
+    /// The survey sees only the single backup with the latest date.
+    NewestSingleOnly,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -139,6 +154,23 @@ impl ChainCopy {
     }
 }
 
+/// Returns a directory with a single backup of each of these disks, under the disk's name.
+fn directory_of(disks: Vec<SurvivingDisk>) -> Backup {
+    static SPEC: LazyLock<Arc<ChainSpec>> = LazyLock::new(|| spec_of(1_000, &[1]).0);
+
+    let url = BackupUrl::Directory("share".into());
+    let mut backup = Backup::new(url, Arc::clone(&SPEC), PathBuf::new());
+    for disk in disks {
+        backup.snapshots.push(SnapshotFile {
+            path: disk.label_or_path.into(),
+            held_blocks: disk.state.held_blocks,
+            is_state_verified: true,
+        });
+    }
+    backup.snapshots.sort_by_key(|file| file.end().rank());
+    backup
+}
+
 /// The flags of a restore.
 #[derive(Clone, Copy, Debug, Default)]
 struct Command {
@@ -150,9 +182,11 @@ struct World {
     rng: ChaCha8Rng,
     mutant: Mutant,
     site: Option<ChainCopy>,
-    /// Backups and followers, which every command is given.
+    /// The disks of followers.
     outside: Vec<ChainCopy>,
     superseded: Vec<ChainCopy>,
+    /// The single backups, in the order of their dates.
+    singles: Vec<ChainCopy>,
     /// The command that made the newest restart, with the timeline that it started.
     last_restart: Option<(Command, Epoch)>,
     restarts: usize,
@@ -162,7 +196,7 @@ impl World {
     /// Returns all copies. A copy's index is the name of its disk.
     fn copies(&self) -> Vec<&ChainCopy> {
         let all = self.site.iter().chain(&self.outside);
-        all.chain(&self.superseded).collect()
+        all.chain(&self.superseded).chain(&self.singles).collect()
     }
 
     fn survey(&self) -> RestoreSurvey {
@@ -170,11 +204,16 @@ impl World {
         let mut disks: Vec<SurvivingDisk> = named
             .map(|(index, copy)| copy.disk(index.to_string(), index == 0 && self.site.is_some()))
             .collect();
+        let mut singles = disks.split_off(disks.len() - self.singles.len());
+        if self.mutant == Mutant::NewestSingleOnly {
+            singles = singles.pop().into_iter().collect();
+        }
         let mut superseded = disks.split_off(disks.len() - self.superseded.len());
         if self.mutant == Mutant::SupersededIgnored {
             superseded.clear();
         }
         RestoreSurvey {
+            backup: (!singles.is_empty()).then(|| directory_of(singles)),
             disks,
             disks_from_earlier_restores: superseded,
             ..RestoreSurvey::default()
@@ -213,14 +252,18 @@ impl World {
                 site.epoch.0 += u64::from(rng.random_bool(0.2));
             }
             (3, Some(site)) => site.oldest = rng.random_range(1..=site.height()),
-            (4, Some(site)) => self.outside.push(ChainCopy {
-                oldest: rng.random_range(site.oldest..=site.height()),
-                ..site.clone()
-            }),
+            (4, Some(site)) => {
+                let copy = ChainCopy {
+                    oldest: rng.random_range(site.oldest..=site.height()),
+                    ..site.clone()
+                };
+                self.keep(copy);
+            }
             (5, Some(site)) => {
                 // Lose the site, but keep a copy of it. If nothing of its timeline survived, the
                 // planner could not avoid reusing that timeline's number.
-                self.outside.push(site.clone());
+                let copy = site.clone();
+                self.keep(copy);
                 self.site = None;
             }
             (6, _) if rng.random_bool(0.3) => self.superseded.clear(),
@@ -228,6 +271,17 @@ impl World {
             _ => return self.restore_any_block(),
         }
         Ok(())
+    }
+
+    /// Keeps a copy as a follower's disk, or as a single backup. That may have any date, since an
+    /// abandoned site's schedule runs whenever its machine boots.
+    fn keep(&mut self, copy: ChainCopy) {
+        if self.rng.random_bool(0.5) {
+            self.outside.push(copy);
+        } else {
+            let place = self.rng.random_range(0..=self.singles.len());
+            self.singles.insert(place, copy);
+        }
     }
 
     /// Repeats the command that made the newest restart.
@@ -385,8 +439,10 @@ fn check_history(
     for source in &history.sources {
         let name = match &source.location {
             HistorySourceLocation::SiteDisk { label } => label.as_str(),
-            HistorySourceLocation::Directory(path) => path.to_str().unwrap(),
-            _ => unreachable!("every copy is a disk"),
+            HistorySourceLocation::Directory(path) | HistorySourceLocation::Snapshot(path, _) => {
+                path.to_str().unwrap()
+            }
+            _ => unreachable!("no copy is an archive"),
         };
         let copy = copies[name.parse::<usize>().unwrap()];
         let mut heights = source.blocks.iter().flatten();
@@ -409,6 +465,7 @@ fn simulate(seed: u64, mutant: Mutant) -> Result<(), Violation> {
         }),
         outside: Vec::new(),
         superseded: Vec::new(),
+        singles: Vec::new(),
         last_restart: None,
         restarts: 0,
     };
@@ -431,6 +488,7 @@ fn random_restore_sequences_detect_each_deliberately_injected_planner_bug() {
         (Mutant::SupersededIgnored, Violation::HistoryLeftOut),
         (Mutant::RepeatRestarts, Violation::RepeatLosesBlocks),
         (Mutant::NumbersHalved, Violation::BadEpoch),
+        (Mutant::NewestSingleOnly, Violation::WrongBlock),
     ] {
         let is_found = (0..SEEDS).any(|seed| simulate(seed, mutant) == Err(violation));
         assert!(is_found, "{mutant:?} is not found");
