@@ -14,11 +14,11 @@ use utoipa::ToSchema;
 
 pub use self::{
     backups::{
-        ArchiveStatus, ArchivedBlock, ArchiverReport, ArchiverReportResponse, BLOCKS_PATH,
-        BackupArchiveEnd, BackupArchiveIdentity, BackupFailure, BackupSource, BackupStatus,
-        BackupSuccess, BackupSummary, CPU_PERCENT_RANGE, DEFAULT_CPU_PERCENT,
-        DisownTimelineRequest, RegistryBackupRequest, SNAPSHOT_PATH, SNAPSHOT_TICKET_HEADER,
-        SnapshotReadTicket, VerifiedArchiveBlock,
+        ArchiveKeyRequest, ArchiveKeyResponse, ArchiveStatus, ArchivedBlock, ArchiverReport,
+        ArchiverReportResponse, BLOCKS_PATH, BackupArchiveEnd, BackupArchiveIdentity,
+        BackupFailure, BackupSource, BackupStatus, BackupSuccess, BackupSummary, CPU_PERCENT_RANGE,
+        DEFAULT_CPU_PERCENT, DisownTimelineRequest, RegistryBackupRequest, SNAPSHOT_PATH,
+        SNAPSHOT_TICKET_HEADER, SnapshotReadTicket, VerifiedArchiveBlock,
     },
     catch_up::CatchUpProgress,
     chain_view::{ChainView, OwnNodeView, RegistryView, ValidatorView},

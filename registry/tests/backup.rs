@@ -8,6 +8,8 @@ use std::{
 };
 
 use crate::support::{TestRegistry, wait_for};
+use axolotl_archive_key::ArchiveKey;
+use axolotl_common::{Hash, registry_api::ArchiveKeyResponse, registry_backup};
 use axolotl_registry::store::{self, Store};
 use axolotl_settings::SettingSources;
 use axolotl_tools::registry::backup::{self, BackUpArgs};
@@ -145,6 +147,42 @@ async fn an_admin_api_caller_cannot_choose_the_password_that_encrypts_the_author
     backup::restore(&restore, None).await.unwrap();
     let key = |data: &str| fs::read(dir.join(data).join("authority_key")).unwrap();
     assert_eq!(key("new"), key("data"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_registry_opens_only_archive_keys_of_its_own_chain() {
+    const PASSWORD: &str = "a password";
+    let home = tempfile::tempdir().unwrap();
+    let password = home.path().join("password");
+    fs::write(&password, PASSWORD).unwrap();
+    let flag = format!("--backup-password-file={}", password.display());
+    let registry = TestRegistry::start(home.path(), &[&flag]).await;
+    let api = registry.api();
+    api.register_all(4).await;
+    let token = fs::read_to_string(&api.admin_token).unwrap();
+    let post = async |body: serde_json::Value| {
+        let request = api.http.post(format!("{}/backup/key", api.url));
+        api.send(request.bearer_auth(&token).json(&body))
+            .await
+            .unwrap()
+    };
+
+    let created: ArchiveKeyResponse = post(json!({})).await.json();
+    let opened: ArchiveKeyResponse = post(json!({ "locked_hex": created.locked_hex }))
+        .await
+        .json();
+    assert_eq!(opened.key, created.key);
+
+    let own = ArchiveKey::from_text(&created.key).unwrap();
+    for file in [
+        own.lock("another password"),
+        ArchiveKey::generate(Hash([7; 32])).lock(PASSWORD),
+        registry_backup::encrypt(PASSWORD, None, b"{}"),
+    ] {
+        let refused = post(json!({ "locked_hex": hex::encode(file) })).await;
+        assert_eq!(refused.problem(409).code, "archive_key_refused");
+    }
+    registry.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

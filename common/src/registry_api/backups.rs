@@ -90,6 +90,23 @@ pub struct RegistryBackupRequest {
     pub password: Option<String>,
 }
 
+/// Body of `POST /backup/key`.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+pub struct ArchiveKeyRequest {
+    /// The archive's `key.age`, in hexadecimal. Without it, the registry creates a key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locked_hex: Option<String>,
+}
+
+/// Answer to `POST /backup/key`.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct ArchiveKeyResponse {
+    /// The archive's `key.age`, in hexadecimal.
+    pub locked_hex: String,
+    /// The key in that file. It decrypts the archive's other objects.
+    pub key: String,
+}
+
 /// What a verified backup holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct BackupSummary {

@@ -3,6 +3,8 @@
 //!
 //! The registry only relays the chain. It neither stores nor verifies it.
 
+pub(super) mod key;
+
 use std::{error::Error, path::PathBuf, sync::Arc, time::Duration};
 
 use axolotl_common::{
@@ -101,7 +103,7 @@ impl NodeExportKind {
 #[derive(Debug)]
 pub(super) struct BackupHandlerState {
     config: BackupConfig,
-    /// One backup is encrypted at a time, since each takes 32 MiB.
+    /// The password is used for one backup or key at a time, since each takes up to 64 MiB.
     encryption_permit: Arc<Semaphore>,
     /// Salts the revision hash that tells the archiver when to back up the registry again. The
     /// revision thus changes with each start, and callers cannot use it to test guesses of secret

@@ -179,6 +179,12 @@ pub enum RequestFault {
          for the registry"
     )]
     ForeignBackupPassword,
+    /// The registry does not hand out the key of an archive.
+    #[error("{detail}")]
+    ArchiveKeyRefused {
+        /// The cause, for people.
+        detail: String,
+    },
     /// A file that backups need cannot be used.
     #[error("the registry's {setting}: {detail}")]
     BackupSetting {
@@ -218,9 +224,10 @@ impl RequestFault {
                 StatusCode::UNPROCESSABLE_ENTITY
             }
             Self::NoRelease { .. } => StatusCode::CONFLICT,
-            Self::NoBackupPassword | Self::BackupSetting { .. } | Self::NoSnapshot { .. } => {
-                StatusCode::CONFLICT
-            }
+            Self::NoBackupPassword
+            | Self::ArchiveKeyRefused { .. }
+            | Self::BackupSetting { .. }
+            | Self::NoSnapshot { .. } => StatusCode::CONFLICT,
             Self::ForeignBackupPassword => StatusCode::FORBIDDEN,
             Self::ContentType { .. } => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Self::ForeignPage { .. } | Self::TokenLimited { .. } | Self::NodeUnapproved => {

@@ -16,6 +16,7 @@ const ARCHIVE_ROUTES: &[&str] = &[
     "GET /backup/archives",
     "GET /nodes/{id}/snapshot",
     "GET /nodes/{id}/blocks",
+    "POST /backup/key",
     "POST /backup/registry",
     "POST /backup/progress",
     "POST /backup/success",

@@ -64,6 +64,7 @@ fn documented_routes() -> OpenApiRouter<ApiState> {
         .routes(routes!(operator::recover))
         .routes(routes!(operator::backup))
         .routes(routes!(backups::registry))
+        .routes(routes!(backups::key::archive_key))
         .routes(routes!(backups::sources))
         .routes(routes!(backups::snapshot))
         .routes(routes!(backups::blocks))

@@ -234,6 +234,9 @@ pub(crate) fn request_faults() -> Vec<Notice> {
         RequestFault::BodyBroken,
         RequestFault::NoBackupPassword,
         RequestFault::ForeignBackupPassword,
+        RequestFault::ArchiveKeyRefused {
+            detail: "a limited token does not open the archive of a continuous backup; pass --password-file".to_owned(),
+        },
         RequestFault::BackupSetting {
             setting: "BACKUP_PASSWORD_FILE",
             detail: "the first line is empty; write the password into it".to_owned(),

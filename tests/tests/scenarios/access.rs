@@ -64,6 +64,7 @@ const REGISTRY_ROUTES: &[(&str, &[Credential])] = &[
     ("GET /nodes/{id}/blocks", ARCHIVERS),
     ("GET /nodes/{id}/snapshot", ARCHIVERS),
     ("POST /backup/failure", ARCHIVERS),
+    ("POST /backup/key", ARCHIVERS),
     ("POST /backup/progress", ARCHIVERS),
     ("POST /backup/registry", ARCHIVERS),
     ("POST /backup/success", ARCHIVERS),

@@ -162,8 +162,9 @@ const NODE_MODULES: [(&str, &[&str]); 26] = [
 
 /// Packages, each with those of our own that it may depend on. Between packages Cargo sees to the direction; this
 /// holds which one was meant.
-const PACKAGES: [(&str, &[&str]); 47] = [
+const PACKAGES: [(&str, &[&str]); 48] = [
     ("common", &[]),
+    ("common/archive-key", &["common"]),
     ("common/files", &["userfile"]),
     ("common/jsonrpc", &["common", "service"]),
     ("common/large-genesis", &["common", "files"]),
@@ -261,6 +262,7 @@ const PACKAGES: [(&str, &[&str]); 47] = [
     (
         "registry",
         &[
+            "archive-key",
             "common",
             "files",
             "large-genesis",
@@ -293,7 +295,14 @@ const PACKAGES: [(&str, &[&str]); 47] = [
     ),
     (
         "tools/archive",
-        &["chain", "common", "files", "ledger", "service"],
+        &[
+            "archive-key",
+            "chain",
+            "common",
+            "files",
+            "ledger",
+            "service",
+        ],
     ),
     (
         "tools/client",

@@ -8,9 +8,10 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use axolotl_archive_key::ArchiveKey;
 use axolotl_chain::{
     ChainEndSummary, HeldBlocks, RawBlock, ServedBlock, SnapshotContents, SnapshotFileError,
     Timeline, TimelineAncestry, verify_history,
@@ -24,7 +25,7 @@ use crate::{
     TimelineId,
     catalog::{BASES, BLOCKS, DISOWNED, PACKS},
     compare,
-    key::{ArchiveKey, KEY, check_new_password, is_damaged_copy},
+    key::{self, KEY, check_new_password, is_damaged_copy},
     store::{ObjectDownload, relay},
 };
 
@@ -111,28 +112,53 @@ impl Archive {
 
     /// Returns whether a store holds an archive.
     pub fn exists(store: &ArchiveStore) -> Result<bool, ArchiveError> {
+        Ok(Self::locked_key(store)?.is_some())
+    }
+
+    /// Returns the content of `key.age`; `None` if the store holds no archive.
+    pub fn locked_key(store: &ArchiveStore) -> Result<Option<Vec<u8>>, ArchiveError> {
         match read_encrypted_key(store) {
-            Err(ArchiveError::NoArchive) => Ok(false),
-            found => found.map(|_| true),
+            Err(ArchiveError::NoArchive) => Ok(None),
+            found => found.map(Some),
         }
+    }
+
+    /// Starts an archive with this content of `key.age`, unless another writer was first.
+    pub fn put_locked_key(store: &ArchiveStore, locked_key: Vec<u8>) -> Result<(), ArchiveError> {
+        store.put_new(KEY, locked_key)
+    }
+
+    /// Returns when the latest base in a store was started. It goes by names, and needs no key.
+    pub fn latest_base_time(store: &ArchiveStore) -> Result<Option<SystemTime>, ArchiveError> {
+        let time_of = |name: &str| {
+            let (seconds, _) = Base::id_of_manifest(name)?.split_once('-')?;
+            UNIX_EPOCH.checked_add(Duration::from_secs(seconds.parse().ok()?))
+        };
+        let names: Vec<String> = store.list(BASES, None).collect::<Result<_, _>>()?;
+        Ok(names.iter().filter_map(|name| time_of(name)).max())
     }
 
     /// Opens an archive that exists.
     pub fn open(store: ArchiveStore, password: &str) -> Result<Self, ArchiveError> {
         let encrypted_key = read_encrypted_key(&store)?;
-        let key = ArchiveKey::unlock(&encrypted_key, password).map_err(|error| match error {
+        let key = key::unlock(&encrypted_key, password).map_err(|error| match error {
             ArchiveError::Password => last_rotation(&store).map_or(error, ArchiveError::Rotated),
             error => error,
         })?;
 
-        Ok(Self {
+        Ok(Self::with_key(store, encrypted_key, key))
+    }
+
+    /// Opens an archive with the key that its `key.age`, `encrypted_key`, holds.
+    pub fn with_key(store: ArchiveStore, encrypted_key: Vec<u8>, key: ArchiveKey) -> Self {
+        Self {
             key,
             store,
             encrypted_key,
             damaged_base_ids: Mutex::default(),
             has_refused_write: false.into(),
             fork_proof: Mutex::default(),
-        })
+        }
     }
 
     /// Opens the archive of a chain, or starts one.
@@ -143,7 +169,7 @@ impl Archive {
     ) -> Result<Self, ArchiveError> {
         if !Self::exists(&store)? {
             check_new_password(password)?;
-            store.put_new(KEY, ArchiveKey::generate(genesis, password))?;
+            Self::put_locked_key(&store, ArchiveKey::generate(genesis).lock(password))?;
         }
 
         let archive = Self::open(store, password)?;
@@ -231,7 +257,7 @@ impl Archive {
     ) -> Result<Result<T, E>, ArchiveError> {
         let mut upload = self.store.upload(name)?;
         let encrypt = |object: &mut dyn Write| {
-            let mut writer = self.key.writer(object)?;
+            let mut writer = key::writer(&self.key, object)?;
             let filled = fill(&mut writer);
             writer.finish()?.finish().map(|_| filled)
         };
@@ -265,14 +291,16 @@ impl Archive {
         mut download: ObjectDownload<'_>,
         consume: impl FnOnce(&mut dyn Read) -> T,
     ) -> Result<T, ArchiveError> {
-        let output = self.key.reader(&mut download).ok().and_then(|reader| {
-            let mut tracked = FailureTrackingReader {
-                reader,
-                has_failed: false,
-            };
-            let output = consume(&mut tracked);
-            (!tracked.has_failed).then_some(output)
-        });
+        let output = key::reader(&self.key, &mut download)
+            .ok()
+            .and_then(|reader| {
+                let mut tracked = FailureTrackingReader {
+                    reader,
+                    has_failed: false,
+                };
+                let output = consume(&mut tracked);
+                (!tracked.has_failed).then_some(output)
+            });
 
         // If the storage did not fail, the object itself is damaged.
         output.ok_or_else(|| {

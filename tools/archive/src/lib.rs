@@ -38,6 +38,7 @@ mod verify;
 mod writer;
 
 pub use archive::{Archive, ArchivedTimeline};
+pub use axolotl_archive_key::ArchiveKey;
 pub use catalog::{ArchiveCatalog, Base, HistoryPack, RestoreRoute, Segment, TimelineId};
 pub use credentials::{BucketCredentials, CredentialsError};
 pub use error::ArchiveError;

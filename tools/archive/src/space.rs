@@ -19,8 +19,7 @@ pub enum BackupSpaceError {
     File(#[from] FileError),
     /// Its disk is nearly full.
     #[error(
-        "{}: the disk is nearly full: {:.1} MB are left, and a backup leaves {:.1} MB free. Free some space, or delete older \
-         backups there. --keep N needs room for N + 1 backups, since it removes one only after the next is verified",
+        "{}: the disk is nearly full: {:.1} MB are left, and a backup leaves {:.1} MB free. Free some space",
         path.display(), *free as f64 / 1e6, *reserved as f64 / 1e6
     )]
     NoSpace {
