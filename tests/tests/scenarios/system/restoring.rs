@@ -31,6 +31,7 @@ mod packs;
 mod procedures;
 mod repairs;
 mod repeats;
+mod scheduled;
 mod shares;
 mod signers;
 mod single_backups;

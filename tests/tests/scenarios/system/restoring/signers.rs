@@ -43,7 +43,7 @@ async fn create_keys(shell: &Shell) -> anyhow::Result<String> {
     Ok(format!("SOFTHSM2_CONF={}", config.display()))
 }
 
-async fn write_template(shell: &Shell, offline: &str) -> anyhow::Result<()> {
+pub(super) async fn write_template(shell: &Shell, offline: &str) -> anyhow::Result<()> {
     let funded = SigningAccount::dev(9).address();
     let line = format!(
         "genesis template --chain-id 4242 --out chain.json --fund {funded}=9ether --offline-key {offline}"
@@ -58,7 +58,7 @@ fn text<'a>(document: &'a Value, field: &str) -> anyhow::Result<&'a str> {
 }
 
 /// Restores as the playbook does. `key` are the holder's flags, and `variables` those of the holder's signer.
-async fn restore_approved(
+pub(super) async fn restore_approved(
     shell: &Shell,
     restore: &str,
     variables: &str,
