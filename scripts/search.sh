@@ -76,7 +76,7 @@ need_etcd
 build_tests
 
 step "simulator, restores and retention: from seed $first_seed"
-search "$first_seed" 0 'binary(simulation) | (package(axolotl-archive) & test(simulation::)) | test(/planning::tests::search::|target::retention::/)'
+search "$first_seed" 0 'binary(simulation) | (package(axolotl-archive) & test(simulation::)) | test(/planning::tests::search::/)'
 
 for ((seed = first_seed; seed < first_seed + rounds; seed++)); do
     step "real processes: seed $seed"

@@ -1,32 +1,30 @@
-//! `axolotl backup`: writes chain and registry of a running system to a directory (decision 44), or
-//! to an archive (decision 57).
+//! `axolotl backup`: writes chain and registry of a running system to an archive (decisions 57 and
+//! 104): once, on a schedule, or continuously.
 //!
 //! ```text
-//! node ──snapshot──▶ registry ──snapshot, genesis, its own encrypted backup──▶ this command ──▶
-//! DIR ```
+//! node ──snapshot, blocks──▶ registry ──those, genesis, its own encrypted backup──▶ this command ──▶ archive
+//! ```
 //!
-//! A backup gets its final name only after it is synced, read back and verified. Only then are
-//! older backups removed. The registry is notified of each outcome, and warns when backups fail or
-//! are overdue.
+//! The registry is notified of each outcome, and warns when backups fail or are overdue.
 
 mod disown;
 pub(crate) mod follow;
 pub(crate) mod growth;
 mod history;
 pub(crate) mod inspect;
+mod key;
 mod known;
 mod packing;
 mod registry_part;
 mod repair;
 mod restartable;
+mod run;
 mod scrub;
 mod session;
 pub(crate) mod single;
+pub(crate) mod singles;
 mod source;
 pub(crate) mod stored;
-
-mod take;
-pub(crate) mod target;
 #[cfg(test)]
 mod tests;
 
@@ -36,39 +34,33 @@ use std::{
     path::{Path, PathBuf},
     process::ExitCode,
     sync::Arc,
-    time::{Duration, Instant, SystemTime},
+    time::Duration,
 };
 
-use anyhow::{Context, bail, ensure};
-use axolotl_archive::{ArchiveError, check_new_password};
+use anyhow::{Context, ensure};
 use axolotl_client::{
     options::{self, OutputArgs},
     output::{self, UsageError},
     registry::RegistryClient,
     table,
 };
-use axolotl_common::{Hash, NodeId, error_chain, registry_api::DEFAULT_CPU_PERCENT};
+use axolotl_common::{Hash, NodeId, registry_api::DEFAULT_CPU_PERCENT};
 use axolotl_service::{
     backup_url::BackupUrl,
     password::{self, Password},
     user_file,
 };
 use axolotl_settings::SettingSources;
-use axolotl_userfile::time::format_rfc3339_seconds;
 use clap::{Args, Subcommand, value_parser};
 use indicatif::DecimalBytes;
 use serde::Serialize;
-use tokio::{
-    runtime::Handle,
-    signal::unix::{SignalKind, signal},
-    time::sleep,
-};
+use tokio::signal::unix::{SignalKind, signal};
 
 use self::{
     inspect::{InspectArgs, VerifyArgs},
-    session::{ArchiveSession, TimelineDisowned},
+    session::ArchiveSession,
     single::{Manifest, run_detached},
-    stored::{AccessArgs, NEEDS_PASSWORD, lost_packs_advice, plain_directory, url_of},
+    stored::{AccessArgs, NEEDS_PASSWORD, url_of},
 };
 pub use self::{registry_part::archived_registry, stored::credentials_fault};
 use crate::{
@@ -93,7 +85,7 @@ pub struct BackupArgs {
     #[arg(id = "directory", value_name = "TARGET", required = true)]
     destination_dir_or_url: Option<PathBuf>,
     /// Keep running, and archive each block within seconds.
-    #[arg(id = "follow", long = "follow", conflicts_with = "state_only")]
+    #[arg(id = "follow", long = "follow")]
     archive_continuously: bool,
     /// For the registry: exit when standard input closes, and on no error.
     #[arg(
@@ -131,11 +123,10 @@ pub struct BackupArgs {
 /// What one backup holds, and how fast it is taken.
 #[derive(Args, Clone, Debug)]
 struct TakeArgs {
-    /// After each backup, remove all but the newest N of this chain, and those with blocks that no other has; those with
-    /// --state-only count separately [default: remove none].
+    /// Keep only the newest N base snapshots. Old blocks always stay [default: keep all].
     #[arg(id = "keep", long = "keep", value_name = "N", value_parser = options::parse_positive)]
     backups_to_keep: Option<NonZeroUsize>,
-    /// Let --keep remove a single backup even if it has the last copy of old blocks, as on a chain that prunes them.
+    /// No effect; accepted for schedules of 0.7.
     #[arg(
         id = "force",
         long = "force",
@@ -143,10 +134,10 @@ struct TakeArgs {
         conflicts_with = "follow"
     )]
     may_remove_last_copy: bool,
-    /// Leave out the older blocks and their receipts.
+    /// No effect; accepted for schedules of 0.7.
     #[arg(long)]
     state_only: bool,
-    /// Read the chain from this node only [default: one with the most blocks that does not vote, else not the leader].
+    /// Read the chain from this node only [default: one that does not vote, else not the leader].
     #[arg(id = "source", long = "source", value_name = "NODE")]
     source_node: Option<NodeId>,
     /// Share of one core that the node spends on reading, and then this command on verifying. New blocks of --follow are exempt.
@@ -200,6 +191,10 @@ fn read_password(file: Option<&Path>) -> anyhow::Result<Option<Password>> {
 }
 
 impl BackupArgs {
+    fn is_endless(&self) -> bool {
+        self.archive_continuously || self.backup_interval.is_some()
+    }
+
     /// Returns the chain whose saved settings apply, unless the command is about files or another
     /// machine.
     pub fn site(&self) -> Option<SiteArgs> {
@@ -233,7 +228,7 @@ struct VerifiedBackupReport {
     /// Whether the registry's part was decrypted, and not only checked for damage.
     #[serde(rename = "password_checked")]
     was_registry_backup_decrypted: bool,
-    /// Backups that `--keep` removed.
+    /// Always empty. Scripts that were written for 0.7 may read it.
     #[serde(rename = "removed")]
     removed_backups: Vec<PathBuf>,
     #[serde(rename = "seconds")]
@@ -279,11 +274,6 @@ impl VerifiedBackupReport {
             let advice = "not included, since AUTHORITY_COMMAND signs; a restore needs that signer";
             facts.push(("Authority key", advice.to_owned()));
         }
-        facts.extend(
-            self.removed_backups
-                .iter()
-                .map(|path| ("Removed", path.display().to_string())),
-        );
         table::key_value_lines(&facts)
     }
 }
@@ -291,62 +281,31 @@ impl VerifiedBackupReport {
 /// Takes a backup, or one at each interval until SIGINT or SIGTERM; or verifies one.
 ///
 /// # Errors
-/// When a single backup fails or is interrupted. No partial backup is left behind.
+/// When a backup that is not repeated fails or is interrupted. The next one continues it.
 pub async fn run(args: BackupArgs, sources: &SettingSources) -> anyhow::Result<ExitCode> {
     match &args.command {
         Some(BackupCommand::List(args)) => return inspect::list(args, sources),
         Some(BackupCommand::Verify(args)) => return inspect::verify(args, sources).await,
         Some(BackupCommand::StartOver(args)) => return known::start_over(args, sources).await,
-        Some(BackupCommand::Disown(args)) => return disown::run(args, sources).await,
+        Some(BackupCommand::Disown(disown)) => return disown::run(disown, &args, sources).await,
         None => {}
     }
 
-    let url = url_of(
-        args.destination_dir_or_url
-            .as_deref()
-            .unwrap_or(Path::new("")),
-    )?;
-    let password = read_password(args.backup_credentials.password_file.as_deref())?;
-    let writes_archive = args.archive_continuously || plain_directory(&url).is_none();
-    if writes_archive {
-        ensure!(password.is_some(), UsageError(NEEDS_PASSWORD.to_owned()));
-        ensure!(
-            !args.options.state_only,
-            UsageError("an archive holds all blocks; omit --state-only".to_owned())
+    if args.options.state_only || args.options.may_remove_last_copy {
+        output::note(
+            "warning: --state-only and --force have no effect: an archive stores each old block once, and keeps it",
         );
-    } else if let Some(password) = &password {
-        check_new_password(password)
-            .map_err(|error| UsageError(format!("--password-file: {error}")))?;
     }
-
-    let is_endless = args.archive_continuously || args.backup_interval.is_some();
-
-    // If the registry is given by URL, create its client at once, to fail on mistakes that no retry
-    // would correct.
-    let named_target = args
-        .chain
-        .registry
-        .named()
-        .map(|_| args.chain.find(sources, ChainSearchPurpose::Backup));
-    let remote = match named_target {
-        Some(Ok(target @ LocatedChain::Url { .. })) => Some(args.chain.operator(&target)?),
-        _ => None,
-    };
-    let job = Arc::new(BackupJob {
-        destination_url: url,
-        password,
-        args,
-        setting_sources: sources.clone(),
-        one_off_registry_client: remote.filter(|_| !is_endless),
-    });
+    let is_endless = args.is_endless();
+    let job = Arc::new(BackupJob::new(args, sources)?);
 
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
     let work = async {
         match job.args.backup_interval {
             _ if job.args.archive_continuously => follow::run(Arc::clone(&job)).await,
-            Some(interval) => job.repeat(interval).await,
-            None => job.once().await,
+            Some(interval) => run::repeat(&job, interval).await,
+            None => run::once(&job).await,
         }
     };
     tokio::select! {
@@ -367,10 +326,41 @@ struct BackupJob {
     /// token may have come from a pipe, which can be read only once.
     one_off_registry_client: Option<RegistryClient>,
     destination_url: BackupUrl,
+    /// Without it, the registry opens the archive.
     password: Option<Password>,
 }
 
 impl BackupJob {
+    fn new(args: BackupArgs, sources: &SettingSources) -> anyhow::Result<Self> {
+        let target = args.destination_dir_or_url.as_deref();
+        let url = url_of(target.unwrap_or(Path::new("")))?;
+        let password = read_password(args.backup_credentials.password_file.as_deref())?;
+        ensure!(
+            password.is_some() || !args.archive_continuously,
+            UsageError(NEEDS_PASSWORD.to_owned())
+        );
+
+        // If the registry is given by URL, create its client at once, to fail on mistakes that no
+        // retry would correct.
+        let named_target = args
+            .chain
+            .registry
+            .named()
+            .map(|_| args.chain.find(sources, ChainSearchPurpose::Backup));
+        let remote = match named_target {
+            Some(Ok(target @ LocatedChain::Url { .. })) => Some(args.chain.operator(&target)?),
+            _ => None,
+        };
+
+        Ok(Self {
+            one_off_registry_client: remote.filter(|_| !args.is_endless()),
+            destination_url: url,
+            password,
+            args,
+            setting_sources: sources.clone(),
+        })
+    }
+
     /// Returns a client. Looks for the registry on each call, because it may have a new address or
     /// token.
     fn registry(&self) -> anyhow::Result<RegistryClient> {
@@ -402,9 +392,7 @@ impl BackupJob {
             .password_file
             .as_deref()
             .filter(|file| file.is_file());
-        let password = read_password(password_file)?
-            .or_else(|| self.password.clone())
-            .context(NEEDS_PASSWORD)?;
+        let password = read_password(password_file)?.or_else(|| self.password.clone());
 
         let known_fingerprint = known::fingerprint_at(&registry, self.location_hash()).await?;
         let store = known::store(
@@ -412,155 +400,17 @@ impl BackupJob {
             &access.credentials(&self.destination_url, &self.setting_sources)?,
             known_fingerprint,
         )?;
-        Box::pin(ArchiveSession::open(
+        let session = Box::pin(ArchiveSession::open(
             registry,
             store.on_retry(stored::note_retry),
             known_fingerprint,
             password,
             self.args.options.clone(),
         ))
-        .await
-    }
+        .await?;
 
-    /// Takes a backup, and notifies the registry of the outcome.
-    async fn take(self: &Arc<Self>) -> anyhow::Result<VerifiedBackupReport> {
-        let registry = self.registry()?;
-        let options = &self.args.options;
-        if let Some(directory) = plain_directory(&self.destination_url) {
-            return Box::pin(take::take(
-                &registry,
-                directory,
-                options,
-                self.password.as_ref(),
-            ))
-            .await;
-        }
-
-        let job = Arc::clone(self);
-        let started = Instant::now();
-        let outcome = run_detached(move || Handle::current().block_on(job.add_base()))
-            .await
-            .with_context(|| self.destination_url.to_string());
-        source::report(
-            &registry,
-            options,
-            started.into(),
-            outcome.as_ref().map(|outcome| &outcome.manifest.summary),
-        )
-        .await;
-        outcome
-    }
-
-    /// Adds a base (a snapshot) and the registry's backup to the archive, and packs older blocks.
-    async fn add_base(&self) -> anyhow::Result<VerifiedBackupReport> {
-        let time = SystemTime::now();
-        let started = Instant::now();
-        let session = self.session().await?;
-
-        let new = match Box::pin(session.take_base()).await {
-            // Retention normally runs after a base is stored. This base does not fit, so make room
-            // first and try again.
-            Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::Full { .. })) => {
-                let bases = session.archive.merged_catalog()?.base_snapshots.into_iter();
-                let newest = bases.max_by_key(|base| (base.timeline(), base.height()));
-                session.apply_retention(&newest.ok_or(error)?.held_blocks.chain_end.timelines);
-                Box::pin(session.take_base()).await?
-            }
-            taken => taken?,
-        };
-        let line = &new.base.held_blocks.chain_end.timelines;
-        let height = new.base.height();
-        let has_key = session.save_registry(line.current()).await?;
-
-        // The base has only the state, so pack the older blocks.
-        let mut catalog = session.archive.merged_catalog()?;
-        let mut is_packing = true;
-        while is_packing {
-            let step = Box::pin(packing::step(
-                &session,
-                line,
-                &mut catalog,
-                (height, height),
-            ));
-            is_packing = step.await.context(
-                "the state is stored, but not all older blocks; repeat the command to continue",
-            )?;
-            session.record_packs(line, &mut catalog)?;
-        }
-        session.apply_retention(line);
-
-        if let Some(timeline) = session.disowned_timeline(line)? {
-            bail!("the backup is stored, but {}", TimelineDisowned(timeline));
-        }
-        let lost = catalog.lost_packs(line);
-        ensure!(
-            lost.is_empty(),
-            "the backup is stored, but {}",
-            lost_packs_advice(&lost)
-        );
-
-        Ok(VerifiedBackupReport {
-            path: self.destination_url.to_string().into(),
-            manifest: Manifest {
-                has_authority_key: Some(has_key),
-                oldest_block: catalog.oldest_block(line, height).unwrap_or(height),
-                ..Manifest::new(
-                    new.base.id.clone(),
-                    time,
-                    &session.spec,
-                    &new.contents,
-                    line.clone(),
-                    new.summary,
-                )
-            },
-            was_registry_backup_decrypted: true,
-            removed_backups: Vec::new(),
-            elapsed_secs: started.elapsed().as_secs_f64(),
-        })
-    }
-
-    async fn once(self: &Arc<Self>) -> anyhow::Result<()> {
-        let outcome = self.take().await?;
-        if self.args.output.json {
-            output::print_json(&outcome)
-        } else {
-            output::print(&outcome.text("is written and verified"))
-        }
-    }
-
-    /// Takes backups for ever. A restarted schedule continues from the newest backup in its
-    /// directory.
-    async fn repeat(self: &Arc<Self>, interval: Duration) -> anyhow::Result<()> {
-        let newest = plain_directory(&self.destination_url).and_then(|directory| {
-            target::newest_backup_time(directory, self.args.options.state_only)
-        });
-        let age = newest.and_then(|time| SystemTime::now().duration_since(time).ok());
-        let mut wait = age.map_or(Duration::ZERO, |age| interval.saturating_sub(age));
-
-        loop {
-            if !wait.is_zero() {
-                let due = format_rfc3339_seconds(SystemTime::now() + wait);
-                output::note(&format!("Next backup at {due}"));
-                sleep(wait).await;
-            }
-
-            let started = Instant::now();
-            wait = match self.take().await {
-                Ok(outcome) => {
-                    let text = if self.args.output.json {
-                        serde_json::to_string(&outcome)?
-                    } else {
-                        outcome.text("is written and verified")
-                    };
-                    // Ignore a failure to print: backups must go on when nobody reads the output.
-                    let _ = output::print(&format!("{text}\n"));
-                    interval.saturating_sub(started.elapsed())
-                }
-                Err(error) => {
-                    output::note(&format!("axolotl: {}", error_chain(error.as_ref())));
-                    interval.min(RETRY_INTERVAL)
-                }
-            };
-        }
+        let single_backups = singles::ends_at(&self.destination_url, &session.spec)?;
+        session.watch().include_single_backups(single_backups);
+        Ok(session)
     }
 }

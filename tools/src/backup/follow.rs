@@ -12,9 +12,9 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use axolotl_archive::{
-    ArchiveCatalog, ArchiveError, Base, SegmentWriteError, SegmentWriter, TimelineId, compare,
+    ArchiveCatalog, ArchiveError, Base, SegmentWriteError, SegmentWriter, TimelineId,
 };
-use axolotl_chain::{BlockFeedFrame, ChainEndSummary, HistoryVerifier, TimelineAncestry};
+use axolotl_chain::{BlockFeedFrame, TimelineAncestry};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     BlockRanges, Hash, Height, NodeId, error_chain,
@@ -55,7 +55,6 @@ const MAX_LIST_PAUSE: Duration = Duration::from_hours(1);
 /// back.
 const LOST_PACKS_INTERVAL: Duration = Duration::from_secs(30);
 const DEFAULT_BASE_INTERVAL: Duration = Duration::from_hours(24);
-const LATER_TIMELINE: &str = "the archive has a later timeline than this chain, which was therefore restored elsewhere; stop one of the two sites";
 /// Advice for an archive that has lost its key but still has other objects. No new archive can
 /// start in such a location.
 const MISSING_KEY_ADVICE: &str =
@@ -366,18 +365,12 @@ impl Archiver {
         oldest_on_nodes: Height,
         last_base_taken_at: &mut Option<Instant>,
     ) -> anyhow::Result<SegmentWriter> {
-        let head = head_of(session, node)
+        let head = source::head_of(&session.registry, &session.spec, node, &session.options)
             .await
             .with_context(|| format!("while reading from {node}"))?;
         let mut line = head.timelines.clone();
 
-        compare(&session.archive, &head)?;
-        let mut catalog = session.archive.recent_catalog(&line)?;
-        check_number_is_free(&catalog, line.current().into())?;
-        ensure!(
-            session.watch().timeline() <= Some(line.current().into()),
-            LATER_TIMELINE
-        );
+        let mut catalog = session.catalog_to_continue(&head)?;
 
         self.state
             .send_modify(|state| state.chain_ancestry = Some(line.clone()));
@@ -681,8 +674,8 @@ impl Archiver {
         publish_coverage(catalog);
 
         let packed_before = catalog.packed(line).range_containing(base.height());
-        let stepped =
-            packing::step(session, line, catalog, (base.height(), last_stored_height)).await;
+        let heights = (base.height(), last_stored_height);
+        let stepped = packing::step(session, line, catalog, heights, &BlockRanges::default()).await;
 
         // Record the packs even after a failed step: the archive may already hold packs that no
         // manifest records.
@@ -746,7 +739,6 @@ impl Archiver {
         let taken = Box::pin(session.take_base()).await;
         source::report(
             &session.registry,
-            &session.options,
             started,
             taken.as_ref().map(|new| &new.summary),
         )
@@ -1059,37 +1051,5 @@ async fn keep_registry(
         revision,
         last_checked_at: Instant::now(),
     });
-    Ok(())
-}
-
-/// Returns the position of a node's head.
-async fn head_of(session: &ArchiveSession, node: &NodeId) -> anyhow::Result<ChainEndSummary> {
-    let mut transfer = session.open_live_stream(node, Height(u64::MAX)).await?;
-    let mut stream = transfer.reader(100);
-    let mut history = HistoryVerifier::new(session.spec.clone());
-
-    loop {
-        let frame = BlockFeedFrame::read(&mut stream)?.context("its stream ended early")?;
-        for block in frame.blocks {
-            history.follow(&block.into())?;
-        }
-        if frame.is_sender_at_head {
-            return Ok(history.position());
-        }
-    }
-}
-
-/// Refuses to add a timeline to an archive that has another one with its number. That happens if
-/// one backup is restored twice, and the second chain gets its `BACKUP_URL` only afterwards.
-fn check_number_is_free(catalog: &ArchiveCatalog, own: TimelineId) -> anyhow::Result<()> {
-    let archived = || catalog.base_snapshots.iter().map(Base::timeline);
-    let is_new = archived().all(|other| other != own);
-    let is_taken = archived().any(|other| other.first_epoch == own.first_epoch);
-    ensure!(
-        !(is_new && is_taken),
-        "the archive has another timeline {}, from another restore of the same backup. To give this chain a new number, run `axolotl \
-         down`, then `axolotl restore --timeline {own}`, each with this chain's --home or --docker; it keeps all its blocks",
-        own.first_epoch
-    );
     Ok(())
 }

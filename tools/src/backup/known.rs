@@ -7,9 +7,13 @@ use std::{
     time::Duration,
 };
 
-use anyhow::bail;
+use anyhow::{anyhow, bail};
 use axolotl_archive::{Archive, ArchiveError, ArchiveStore, BucketCredentials};
-use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
+use axolotl_client::{
+    options::OutputArgs,
+    output,
+    registry::{RegistryClient, RegistryRefusal},
+};
 use axolotl_common::{
     Hash,
     registry_api::{BackupArchiveIdentity, StatusResponse},
@@ -17,7 +21,7 @@ use axolotl_common::{
 use axolotl_service::backup_url::BackupUrl;
 use axolotl_settings::SettingSources;
 use clap::Args;
-use reqwest::Method;
+use reqwest::{Method, StatusCode};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -65,7 +69,16 @@ pub(super) async fn fingerprint_at(
     registry: &RegistryClient,
     location: Hash,
 ) -> anyhow::Result<Option<Hash>> {
-    let known: Vec<BackupArchiveIdentity> = registry.read(PATH).await?;
+    // This is the first call of a backup that needs the admin token.
+    let known: Vec<BackupArchiveIdentity> = registry.read(PATH).await.map_err(|error| {
+        match error.downcast_ref::<RegistryRefusal>() {
+            Some(refusal) if refusal.code == StatusCode::UNAUTHORIZED => anyhow!(
+                "the registry at {} refuses the admin token; `axolotl registry admin-token` prints it on its machine",
+                refusal.url
+            ),
+            _ => error,
+        }
+    })?;
     Ok(known
         .iter()
         .rfind(|archive| archive.location_hash == location)

@@ -16,6 +16,9 @@ use crate::history::HistoryReader;
 const STEP_BLOCKS: u64 = 65_536;
 /// The fewest blocks that are packed early, before the nodes prune them.
 const MIN_EARLY_BLOCKS: u64 = 64;
+/// A single run packs this many of its newest blocks apart. Retention reads back the pack with a
+/// base's block before it deletes that base, which must not cost more on an old chain.
+const NEWEST_BLOCKS: u64 = 256;
 
 /// Where the chain and its archive stand.
 #[derive(Clone, Copy, Debug)]
@@ -58,13 +61,32 @@ fn next_step(settled: &BlockRanges, heights: PackingHeights) -> Option<RangeIncl
     Some(Height(first)..=Height(last))
 }
 
-/// Packs some of the blocks that the nodes hold and the catalog lacks, and adds the new packs to
-/// the catalog. Returns whether any pack was written.
+/// Packs all the blocks up to a base that the nodes hold and the catalog lacks.
+pub(super) async fn pack_up_to(
+    session: &ArchiveSession,
+    line: &TimelineAncestry,
+    catalog: &mut ArchiveCatalog,
+    base: Height,
+) -> anyhow::Result<()> {
+    let older = BlockRanges::of(Height(0), Height(base.0.saturating_sub(NEWEST_BLOCKS)));
+    for deferred in [older, BlockRanges::default()] {
+        let mut is_packing = true;
+        while is_packing {
+            is_packing = Box::pin(step(session, line, catalog, (base, base), &deferred)).await?;
+            session.record_packs(line, catalog)?;
+        }
+    }
+    Ok(())
+}
+
+/// Packs some of the blocks that the nodes hold and the catalog lacks, but no `deferred` ones, and
+/// adds the new packs to the catalog. Returns whether any pack was written.
 pub(super) async fn step(
     session: &ArchiveSession,
     line: &TimelineAncestry,
     catalog: &mut ArchiveCatalog,
     (base, stored): (Height, Height),
+    deferred: &BlockRanges,
 ) -> anyhow::Result<bool> {
     let nodes = source::nodes(&session.registry, &session.options).await?;
     let heights = PackingHeights {
@@ -82,7 +104,7 @@ pub(super) async fn step(
         last_archived: stored,
     };
 
-    let mut settled = catalog.packed(line);
+    let mut settled = catalog.packed(line).union(deferred);
     if next_step(&settled, heights).is_some() {
         // A block whose receipts no node has must not hold up the others.
         let unavailable = HistoryReader::new(&session.registry, None)

@@ -1,17 +1,17 @@
 //! Copies the parts of a running chain that are stored as a whole into its archive: the genesis,
 //! the registry's backup and the bases (snapshots).
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use anyhow::{Context, ensure};
 use axolotl_archive::{
     Archive, ArchiveCatalog, ArchiveEndWatcher, ArchiveError, ArchiveScrubber, ArchiveStore, Base,
-    TimelineId, record_packs, retain,
+    TimelineId, check_new_password, compare, record_packs, retain,
 };
-use axolotl_chain::{SnapshotContents, Timeline, TimelineAncestry};
+use axolotl_chain::{ChainEndSummary, SnapshotContents, Timeline, TimelineAncestry};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
-    Epoch, Hash, Height, NodeId, disowned,
+    Epoch, Hash, Height, NodeId, disowned, encrypted,
     registry_api::{
         ArchiverReport, ArchiverReportResponse, BackupArchiveIdentity, BackupSummary,
         MembershipResponse, StatusResponse,
@@ -26,13 +26,14 @@ use tokio::time::Instant;
 use super::{
     TakeArgs,
     growth::growing_timelines,
+    key,
     scrub::ScrubFindings,
     single::{CHAIN, GENESIS, REGISTRY},
     source::{self, OTHER_PASSWORD, ThrottledDownload},
 };
 
-/// If a node sends no frame for this long, the archiver switches to another node.
-const STREAM_STALL_TIMEOUT: Duration = Duration::from_secs(4);
+/// The HTTP header in which the registry says whether its backup holds the authority key.
+pub(super) const HAS_KEY_HEADER: &str = "axolotl-has-authority-key";
 
 /// An open archive and its chain. Its methods block the calling thread.
 pub(super) struct ArchiveSession {
@@ -41,10 +42,35 @@ pub(super) struct ArchiveSession {
     pub(super) registry: RegistryClient,
     pub(super) options: TakeArgs,
     pub(super) scrub_findings: Arc<ScrubFindings>,
-    password: Password,
+    access: ArchiveAccess,
     archive_end_watcher: Mutex<ArchiveEndWatcher>,
     /// Held during retention, which several threads start, and while a manifest is written again.
     retention_lock: Mutex<()>,
+}
+
+/// How a session has opened its archive.
+enum ArchiveAccess {
+    Password(Password),
+    /// The registry has opened this content of `key.age`.
+    Registry(Vec<u8>),
+}
+
+/// The backups have a later timeline than the chain, which is not disowned.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the archive has a later timeline than this chain, which was therefore restored elsewhere; stop one of the two sites"
+)]
+pub(super) struct LaterTimeline(pub(super) TimelineId);
+
+impl LaterTimeline {
+    /// Fails if the latest timeline of the backups is later than that of a node's head.
+    pub(super) fn check(latest: Option<TimelineId>, head: &ChainEndSummary) -> Result<(), Self> {
+        let own = TimelineId::from(head.timelines.current());
+        match latest {
+            Some(later) if later > own => Err(Self(later)),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// Another site has disowned the timeline that this site writes.
@@ -65,22 +91,28 @@ pub(super) struct NewlyStoredBase {
 
 impl ArchiveSession {
     /// Opens the chain's archive, or starts a new one. If the registry remembers an archive, this
-    /// one must have the same fingerprint.
+    /// one must have the same fingerprint. Without a password, the registry provides the key.
     pub(super) async fn open(
         registry: RegistryClient,
         store: ArchiveStore,
         known_fingerprint: Option<Hash>,
-        password: Password,
+        password: Option<Password>,
         options: TakeArgs,
     ) -> anyhow::Result<Self> {
         let spec = source::fetch_chain_spec(&registry).await?;
-        if known_fingerprint.is_none() && !Archive::exists(&store)? {
-            // Try the password on the registry's backup first, so that a new archive is not
-            // encrypted with a mistyped password.
-            registry_backup(&registry, &password, &options).await?;
-        }
-
-        let archive = Archive::create(store, &password, spec.chain.genesis_hash)?;
+        let (archive, access) = if let Some(password) = password {
+            if known_fingerprint.is_none() && !Archive::exists(&store)? {
+                // Try the password on the registry's backup first, so that a new archive is not
+                // encrypted with a mistyped password.
+                check_new_password(&password)?;
+                registry_backup(&registry, Some(&password), &options).await?;
+            }
+            let archive = Archive::create(store, &password, spec.chain.genesis_hash)?;
+            (archive, ArchiveAccess::Password(password))
+        } else {
+            let (archive, locked_key) = key::open_or_create(&registry, store).await?;
+            (archive, ArchiveAccess::Registry(locked_key))
+        };
         ensure!(
             known_fingerprint.is_none_or(|key| key == archive.fingerprint()),
             ArchiveError::Replaced
@@ -93,7 +125,7 @@ impl ArchiveSession {
             spec,
             registry,
             options,
-            password,
+            access,
             scrub_findings: Arc::default(),
             retention_lock: Mutex::default(),
         };
@@ -121,22 +153,13 @@ impl ArchiveSession {
         Ok(())
     }
 
-    /// Opens a node's stream of new blocks. Neither side throttles it: a limit below the chain's own
-    /// pace would leave ever more acknowledged blocks without a backup.
+    /// See [`source::open_live_stream`].
     pub(super) async fn open_live_stream(
         &self,
         node: &NodeId,
         from: Height,
     ) -> anyhow::Result<ThrottledDownload> {
-        let unlimited = TakeArgs {
-            cpu_percent: 100,
-            max_bytes_per_second: u64::MAX,
-            ..self.options.clone()
-        };
-        let query = format!("from={from}");
-        let mut transfer = self.stream(node, &query, &unlimited).await?;
-        transfer.stall_timeout = STREAM_STALL_TIMEOUT;
-        Ok(transfer)
+        source::open_live_stream(&self.registry, node, from, &self.options).await
     }
 
     /// Opens a node's stream of older blocks.
@@ -145,8 +168,7 @@ impl ArchiveSession {
         node: &NodeId,
         from: Height,
     ) -> anyhow::Result<ThrottledDownload> {
-        self.stream(node, &format!("from={from}"), &self.options)
-            .await
+        source::open_stream(&self.registry, node, &format!("from={from}"), &self.options).await
     }
 
     /// Opens a node's stream of older blocks with their results.
@@ -155,20 +177,21 @@ impl ArchiveSession {
         node: &NodeId,
         from: Height,
     ) -> anyhow::Result<ThrottledDownload> {
-        self.stream(node, &format!("from={from}&receipts=true"), &self.options)
-            .await
+        let query = format!("from={from}&receipts=true");
+        source::open_stream(&self.registry, node, &query, &self.options).await
     }
 
-    async fn stream(
+    /// Returns the recent objects of a node's chain. Fails if the archive holds a fork of that
+    /// chain, or the watcher has found a later timeline.
+    pub(super) fn catalog_to_continue(
         &self,
-        node: &NodeId,
-        query: &str,
-        limits: &TakeArgs,
-    ) -> anyhow::Result<ThrottledDownload> {
-        let cpu_percent = limits.cpu_percent;
-        let path = format!("/nodes/{node}/blocks?{query}&cpu_percent={cpu_percent}");
-        let response = self.registry.get(&path).await?;
-        Ok(ThrottledDownload::new(response, "the blocks", limits))
+        head: &ChainEndSummary,
+    ) -> anyhow::Result<ArchiveCatalog> {
+        compare(&self.archive, head)?;
+        let catalog = self.archive.recent_catalog(&head.timelines)?;
+        check_number_is_free(&catalog, head.timelines.current().into())?;
+        LaterTimeline::check(self.watch().timeline(), head)?;
+        Ok(catalog)
     }
 
     pub(super) fn watch(&self) -> MutexGuard<'_, ArchiveEndWatcher> {
@@ -213,7 +236,10 @@ impl ArchiveSession {
 
     /// Marks the archive's latest timeline as disowned. Returns its number instead if a site still
     /// writes it.
-    async fn disown_unless_growing(&self, timeline: TimelineId) -> anyhow::Result<Option<Epoch>> {
+    pub(super) async fn disown_unless_growing(
+        &self,
+        timeline: TimelineId,
+    ) -> anyhow::Result<Option<Epoch>> {
         let number = timeline.first_epoch;
         let mut lost = Vec::new();
         let mut catalog = self.archive.catalog(&mut lost)?;
@@ -247,8 +273,18 @@ impl ArchiveSession {
     /// Stores the registry's backup, and renews the marks of disowned timelines. Returns whether
     /// the backup has the authority key.
     pub(super) async fn save_registry(&self, timeline: Timeline) -> anyhow::Result<bool> {
-        let (backup, has_key) =
-            registry_backup(&self.registry, &self.password, &self.options).await?;
+        let (backup, has_key) = match &self.access {
+            ArchiveAccess::Password(password) => {
+                registry_backup(&self.registry, Some(password), &self.options).await?
+            }
+            ArchiveAccess::Registry(locked_key) => {
+                let taken = registry_backup(&self.registry, None, &self.options).await?;
+                // If the registry's password has changed since the archive was opened, no password
+                // would restore both the chain and this backup.
+                key::request(&self.registry, Some(locked_key)).await?;
+                taken
+            }
+        };
         self.check_chain().await?;
         self.archive.put_registry(timeline, &backup)?;
         self.archive.renew_marks(timeline.into())?;
@@ -269,10 +305,7 @@ impl ArchiveSession {
     }
 
     async fn upload_base(&self) -> anyhow::Result<NewlyStoredBase> {
-        let options = &TakeArgs {
-            state_only: true,
-            ..self.options.clone()
-        };
+        let options = &self.options;
         let store_base = async |snapshot| {
             let mut snapshot = ThrottledDownload::new(snapshot, CHAIN, options);
             let stored = self
@@ -281,7 +314,7 @@ impl ArchiveSession {
             Ok((stored.context(CHAIN)?, snapshot.received_bytes))
         };
         let (source, ((base, contents), bytes)) =
-            source::snapshot(&self.registry, options, self.spec.origin(), store_base).await?;
+            source::snapshot(&self.registry, options, store_base).await?;
 
         let summary = BackupSummary {
             height: contents.height,
@@ -339,21 +372,42 @@ impl ArchiveSession {
     }
 }
 
-/// Returns the registry's backup if the password opens it, and whether it has the authority key.
+/// Returns the registry's backup, and whether it has the authority key. A password must open it.
 async fn registry_backup(
     registry: &RegistryClient,
-    password: &Password,
+    password: Option<&Password>,
     options: &TakeArgs,
 ) -> anyhow::Result<(Vec<u8>, bool)> {
-    let response = source::request_registry_backup(registry, Some(password)).await?;
+    let response = source::request_registry_backup(registry, password).await?;
+    let header = response.headers().get(HAS_KEY_HEADER);
+    let has_key_by_header = header.is_some_and(|value| value.as_bytes() == b"true");
     let mut transfer = ThrottledDownload::new(response, REGISTRY, options);
     let mut backup = Vec::new();
     while let Some(chunk) = transfer.chunk().await? {
         backup.extend_from_slice(&chunk);
     }
 
+    let Some(password) = password else {
+        encrypted::check(&backup).context(REGISTRY)?;
+        return Ok((backup, has_key_by_header));
+    };
     let (key, _) = registry_backup::decrypt(password, &backup)
         .ok()
         .context(OTHER_PASSWORD)?;
     Ok((backup, key.is_some()))
+}
+
+/// Refuses to add a timeline to an archive that has another one with its number. That happens if
+/// one backup is restored twice, and the second chain gets its `BACKUP_URL` only afterwards.
+fn check_number_is_free(catalog: &ArchiveCatalog, own: TimelineId) -> anyhow::Result<()> {
+    let archived = || catalog.base_snapshots.iter().map(Base::timeline);
+    let is_new = archived().all(|other| other != own);
+    let is_taken = archived().any(|other| other.first_epoch == own.first_epoch);
+    ensure!(
+        !(is_new && is_taken),
+        "the archive has another timeline {}, from another restore of the same backup. To give this chain a new number, run `axolotl \
+         down`, then `axolotl restore --timeline {own}`, each with this chain's --home or --docker; it keeps all its blocks",
+        own.first_epoch
+    );
+    Ok(())
 }

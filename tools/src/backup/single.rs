@@ -1,4 +1,5 @@
-//! One backup: a directory of files that other commands read, too.
+//! Reads a *single backup*, as releases up to 0.7 wrote them: a directory of files that other
+//! commands read, too.
 //!
 //! | file | holds | as written by |
 //! |---|---|---|
@@ -9,7 +10,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Read},
+    io,
     path::{Path, PathBuf},
     sync::{Arc, LazyLock},
     thread,
@@ -20,12 +21,12 @@ use anyhow::{Context, ensure};
 use axolotl_chain::{SnapshotContents, verify_epochs};
 use axolotl_client::output;
 use axolotl_common::{
-    Appointment, BlockRanges, Hash, Height, KeyPair, TimelineAncestry, copies::shared_blocks,
-    encrypted, registry_api::BackupSummary, registry_backup,
+    Appointment, Hash, Height, KeyPair, TimelineAncestry, encrypted, registry_api::BackupSummary,
+    registry_backup,
 };
 use axolotl_files::At;
 use axolotl_ledger::ChainSpec;
-use axolotl_service::{duty_cycle::DutyCycle, password::Password};
+use axolotl_service::password::Password;
 use axolotl_storage::genesis_file::read_genesis;
 use axolotl_userfile::time::format_rfc3339_millis;
 use serde::{Deserialize, Serialize};
@@ -41,17 +42,15 @@ pub(crate) const CHAIN: &str = "chain.snapshot";
 pub(crate) const GENESIS: &str = "genesis.json";
 pub(crate) const REGISTRY: &str = "registry.backup";
 pub(super) const MANIFEST: &str = "manifest.json";
-/// Every file of a backup.
-pub(super) const FILES: [&str; 4] = [CHAIN, GENESIS, REGISTRY, MANIFEST];
 /// Gives the thread that parses the genesis a tenth of the CPU share of a normal thread. A large
 /// genesis takes minutes, and the parser cannot pause.
 const GENESIS_NICENESS: i32 = 10;
 
-/// What a backup holds, for people and for retention. A restore relies on the proofs in the other
+/// What a backup holds, for people. A restore relies on the proofs in the other
 /// files instead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Manifest {
-    /// The name of the backup's directory. Retention never removes a backup that was renamed.
+    /// The name of the backup's directory.
     #[serde(rename = "name")]
     pub(crate) directory_name: String,
     /// When the backup was started: RFC 3339 with milliseconds, which sorts as text.
@@ -96,21 +95,6 @@ impl Manifest {
         }
     }
 
-    /// Returns the heights of its blocks.
-    pub(crate) fn blocks(&self) -> BlockRanges {
-        BlockRanges::of(self.oldest_block, self.summary.height)
-    }
-
-    /// Returns its blocks that belong to the chain on `line`; `None` if the manifest does not
-    /// record its timelines.
-    pub(crate) fn blocks_on(&self, line: &TimelineAncestry) -> Option<BlockRanges> {
-        Some(shared_blocks(
-            line,
-            self.timelines.as_ref()?,
-            &self.blocks(),
-        ))
-    }
-
     /// Returns whether this is the manifest of this snapshot.
     pub(super) fn describes(&self, spec: &ChainSpec, contents: &SnapshotContents) -> bool {
         self.genesis_hash == spec.chain.genesis_hash
@@ -127,10 +111,6 @@ pub(crate) struct SingleBackupDir(PathBuf);
 impl SingleBackupDir {
     pub(crate) fn at(path: &Path) -> Self {
         Self(path.to_owned())
-    }
-
-    pub(super) fn path(&self) -> &Path {
-        &self.0
     }
 
     pub(crate) fn file(&self, name: &str) -> PathBuf {
@@ -150,13 +130,6 @@ impl SingleBackupDir {
     pub(crate) fn manifest(&self) -> anyhow::Result<Manifest> {
         self.check_finished()?;
         read_json(&self.file(MANIFEST))
-    }
-
-    /// Returns whether the backup's files still have the size that they were written with.
-    pub(super) fn has_all_bytes(&self, manifest: &Manifest) -> bool {
-        let size = |name| Some(self.file(name).metadata().ok()?.len());
-        let total: Option<u64> = [CHAIN, GENESIS, REGISTRY].into_iter().map(size).sum();
-        total == Some(manifest.summary.size_bytes)
     }
 
     /// Reads and checks the genesis. A large genesis needs temporary files in `scratch`.
@@ -222,36 +195,21 @@ impl SingleBackupDir {
     }
 
     /// Verifies the snapshot against the validators' signatures, and any appointment against the
-    /// chain's owners. Uses `cpu_percent` of one core. Returns the snapshot's contents and the
-    /// timelines of its chain.
+    /// chain's owners.
     pub(super) async fn verify_chain(
         &self,
         spec: &Arc<ChainSpec>,
-        cpu_percent: u8,
         appointment: Option<Appointment>,
-    ) -> anyhow::Result<(SnapshotContents, TimelineAncestry)> {
+    ) -> anyhow::Result<SnapshotContents> {
         let path = self.file(CHAIN);
         let spec = Arc::clone(spec);
         let file = File::open(&path).at("open", &path)?;
         let length = file.metadata().at("look at", &path)?.len();
         let bar = output::long_bar(length).with_message("verifying");
-        let file = bar.with_finish(CLEAR).wrap_read(file);
+        let mut file = bar.with_finish(CLEAR).wrap_read(file);
 
         run_detached(move || {
-            let cycle = DutyCycle::new(cpu_percent);
-            let (contents, records) = verify_epochs(
-                &spec,
-                &mut ThrottledReader {
-                    file,
-                    duty_cycle: cycle,
-                },
-            )
-            .context(CHAIN)?;
-            let mut timelines = TimelineAncestry::default();
-            for signed in &records {
-                timelines.note_record(&spec.chain, &signed.record);
-            }
-
+            let (contents, records) = verify_epochs(&spec, &mut file).context(CHAIN)?;
             let verified = VerifiedSnapshot {
                 spec,
                 contents,
@@ -262,7 +220,7 @@ impl SingleBackupDir {
                     .check_authority(appointment.authority_key, Some(appointment))
                     .context(REGISTRY)?;
             }
-            Ok((verified.contents, timelines))
+            Ok(verified.contents)
         })
         .await
     }
@@ -291,17 +249,4 @@ pub(crate) async fn run_detached<T: Send + 'static>(
         drop(done.send(work()));
     })?;
     outcome.await?
-}
-
-/// Pauses a reader between its reads.
-struct ThrottledReader<R> {
-    file: R,
-    duty_cycle: DutyCycle,
-}
-
-impl<R: Read> Read for ThrottledReader<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        self.duty_cycle.rest(thread::park_timeout);
-        self.file.read(buffer)
-    }
 }

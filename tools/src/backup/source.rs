@@ -3,30 +3,33 @@
 use std::{
     fmt::Write as _,
     io::{self, Read},
+    sync::Arc,
     thread,
     time::Duration,
 };
 
 use anyhow::{Context, anyhow, bail, ensure};
-use axolotl_archive::{ArchiveError, BackupSpaceError};
+use axolotl_archive::ArchiveError;
+use axolotl_chain::{BlockFeedFrame, ChainEndSummary, HistoryVerifier};
 use axolotl_client::{
     http::describe_error,
     output,
     registry::{RegistryClient, RegistryRefusal},
 };
 use axolotl_common::{
-    Height, NodeId, Origin, error_chain,
+    Height, NodeId, error_chain,
     registry_api::{
         BackupFailure, BackupSource, BackupSuccess, BackupSummary, RegistryBackupRequest,
     },
 };
+use axolotl_ledger::ChainSpec;
 use axolotl_service::{
     duty_cycle::{DutyCycle, MAX_PAUSE},
     password::Password,
 };
 use bytes::{Buf, Bytes};
 use indicatif::{DecimalBytes, ProgressBar};
-use reqwest::{Response, StatusCode};
+use reqwest::Response;
 use tokio::{
     runtime::Handle,
     task::block_in_place,
@@ -40,6 +43,8 @@ pub(super) use crate::history::fetch_chain_spec;
 /// its checkpoint, and then pauses to limit its CPU use.
 const STALL_TIMEOUT: Duration = Duration::from_mins(1);
 const _: () = assert!(30 + MAX_PAUSE.as_secs() < STALL_TIMEOUT.as_secs());
+/// If a node sends no frame of new blocks for this long, another node is tried.
+const STREAM_STALL_TIMEOUT: Duration = Duration::from_secs(4);
 /// How much time a transfer may make up in a burst after it has been slower than its rate limit.
 const MAX_BURST: Duration = Duration::from_millis(50);
 /// The maximum number of nodes that one backup tries. Each attempt may take hours.
@@ -54,7 +59,7 @@ pub(super) struct ThrottledDownload {
     max_bytes_per_second: u64,
     next_read_at: Instant,
     spinner: ProgressBar,
-    pub(super) stall_timeout: Duration,
+    stall_timeout: Duration,
     /// The number of bytes received so far.
     pub(super) received_bytes: u64,
 }
@@ -157,55 +162,25 @@ pub(super) async fn nodes(
     Ok(sources)
 }
 
-/// Returns the nodes to try, in the registry's order unless some have more blocks.
-///
-/// If any node holds the whole chain, nodes with a partial history are left out. Otherwise
-/// retention would replace complete backups by partial ones.
-pub(super) fn candidates(
-    mut sources: Vec<BackupSource>,
-    state_only: bool,
-    origin: Origin,
-) -> Vec<NodeId> {
-    if !state_only {
-        let has_all_blocks =
-            |source: &BackupSource| origin.is_history_complete(source.oldest_held_block);
-        if sources.iter().any(has_all_blocks) {
-            sources.retain(has_all_blocks);
-        }
-        sources.sort_by_key(|source| source.oldest_held_block);
-    }
-
-    sources
-        .into_iter()
-        .take(MAX_SOURCES)
-        .map(|source| source.node)
-        .collect()
-}
-
-/// Requests a snapshot from one node after another, until `store_and_verify` succeeds. An error of
-/// the backup's own storage ends the search, since another node would not help.
-pub(super) async fn snapshot<T>(
+/// Asks one node after another, until `attempt` succeeds. An error of the backup's own storage ends
+/// the search, since another node would not help.
+async fn try_nodes<T>(
     registry: &RegistryClient,
     options: &TakeArgs,
-    origin: Origin,
-    store_and_verify: impl AsyncFn(Response) -> anyhow::Result<T>,
+    attempt: impl AsyncFn(&NodeId) -> anyhow::Result<T>,
 ) -> anyhow::Result<(NodeId, T)> {
-    let state_only = options.state_only;
-    let cpu_percent = options.cpu_percent;
-    let mut nodes = candidates(nodes(registry, options).await?, state_only, origin)
-        .into_iter()
+    let sources = nodes(registry, options).await?.into_iter();
+    let mut nodes = sources
+        .take(MAX_SOURCES)
+        .map(|source| source.node)
         .peekable();
 
     let mut failures = String::new();
     while let Some(node) = nodes.next() {
-        let path =
-            format!("/nodes/{node}/snapshot?state_only={state_only}&cpu_percent={cpu_percent}");
-        let attempt = async { store_and_verify(registry.get(&path).await?).await };
-        let error = match attempt.await {
-            Ok(stored) => return Ok((node, stored)),
-            Err(error) if error.is::<BackupSpaceError>() || error.is::<ArchiveError>() => {
-                return Err(error);
-            }
+        let outcome = attempt(&node).await;
+        let error = match outcome {
+            Ok(output) => return Ok((node, output)),
+            Err(error) if error.is::<ArchiveError>() => return Err(error),
             Err(error) => error_chain(error.as_ref()),
         };
 
@@ -218,10 +193,87 @@ pub(super) async fn snapshot<T>(
     bail!("no node provided the chain:{failures}")
 }
 
+/// Requests a snapshot of the state from one node after another, until `store_and_verify` succeeds.
+pub(super) async fn snapshot<T>(
+    registry: &RegistryClient,
+    options: &TakeArgs,
+    store_and_verify: impl AsyncFn(Response) -> anyhow::Result<T>,
+) -> anyhow::Result<(NodeId, T)> {
+    let cpu_percent = options.cpu_percent;
+    let attempt = async |node: &NodeId| {
+        let path = format!("/nodes/{node}/snapshot?state_only=true&cpu_percent={cpu_percent}");
+        store_and_verify(registry.get(&path).await?).await
+    };
+    try_nodes(registry, options, attempt).await
+}
+
+/// Returns the head of the first node that answers.
+pub(super) async fn head(
+    registry: &RegistryClient,
+    spec: &Arc<ChainSpec>,
+    options: &TakeArgs,
+) -> anyhow::Result<ChainEndSummary> {
+    let attempt = async |node: &NodeId| head_of(registry, spec, node, options).await;
+    let (_, head) = Box::pin(try_nodes(registry, options, attempt)).await?;
+    Ok(head)
+}
+
+/// Returns the position of a node's head.
+pub(super) async fn head_of(
+    registry: &RegistryClient,
+    spec: &Arc<ChainSpec>,
+    node: &NodeId,
+    options: &TakeArgs,
+) -> anyhow::Result<ChainEndSummary> {
+    let mut transfer = open_live_stream(registry, node, Height(u64::MAX), options).await?;
+    let mut stream = transfer.reader(100);
+    let mut history = HistoryVerifier::new(Arc::clone(spec));
+
+    loop {
+        let frame = BlockFeedFrame::read(&mut stream)?.context("its stream ended early")?;
+        for block in frame.blocks {
+            history.follow(&block.into())?;
+        }
+        if frame.is_sender_at_head {
+            return Ok(history.position());
+        }
+    }
+}
+
+/// Opens a node's stream of new blocks. Neither side throttles it: a limit below the chain's own
+/// pace would leave ever more acknowledged blocks without a backup.
+pub(super) async fn open_live_stream(
+    registry: &RegistryClient,
+    node: &NodeId,
+    from: Height,
+    options: &TakeArgs,
+) -> anyhow::Result<ThrottledDownload> {
+    let unlimited = TakeArgs {
+        cpu_percent: 100,
+        max_bytes_per_second: u64::MAX,
+        ..options.clone()
+    };
+    let mut transfer = open_stream(registry, node, &format!("from={from}"), &unlimited).await?;
+    transfer.stall_timeout = STREAM_STALL_TIMEOUT;
+    Ok(transfer)
+}
+
+/// Opens a node's stream of the blocks that `query` selects.
+pub(super) async fn open_stream(
+    registry: &RegistryClient,
+    node: &NodeId,
+    query: &str,
+    limits: &TakeArgs,
+) -> anyhow::Result<ThrottledDownload> {
+    let cpu_percent = limits.cpu_percent;
+    let path = format!("/nodes/{node}/blocks?{query}&cpu_percent={cpu_percent}");
+    let response = registry.get(&path).await?;
+    Ok(ThrottledDownload::new(response, "the blocks", limits))
+}
+
 /// Notifies the registry of the outcome of a backup.
 pub(super) async fn report(
     registry: &RegistryClient,
-    options: &TakeArgs,
     started: Instant,
     outcome: Result<&BackupSummary, &anyhow::Error>,
 ) {
@@ -238,13 +290,12 @@ pub(super) async fn report(
             }
         }
         Err(error) => {
-            let path = format!("/backup/failure?state_only={}", options.state_only);
             let failure = BackupFailure {
                 cause: error_chain(error.as_ref()),
             };
             // Ignore an error, because the registry itself may be what failed. Without this report,
             // the registry warns once the backup is overdue.
-            let _ = registry.post(&path, &failure).await;
+            let _ = registry.post("/backup/failure", &failure).await;
         }
     }
 }
@@ -262,10 +313,6 @@ pub(super) async fn request_registry_backup(
     };
 
     match (refusal.reason.as_deref(), password) {
-        _ if refusal.code == StatusCode::UNAUTHORIZED => bail!(
-            "the registry at {} refuses the admin token; `axolotl registry admin-token` prints it on its machine",
-            refusal.url
-        ),
         (Some("no_backup_password"), Some(password)) if registry.is_on_socket() => {
             let password = Some(password.to_string());
             registry

@@ -1,16 +1,18 @@
 //! The command against a registry whose nodes fail as a test wants.
 
+mod runs;
+
 use std::{
     collections::BTreeMap,
     fs,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicUsize, Ordering},
     },
 };
 
 use axolotl_archive::{ArchiveDamage, ArchiveStore, Base, BucketCredentials};
-use axolotl_chain::{BlockFeed, Timeline, TimelineAncestry};
+use axolotl_chain::{BlockFeed, Chain, Timeline, TimelineAncestry};
 use axolotl_common::{
     Hash, Height, Origin,
     registry_api::{ArchivedBlock, ArchiverReport, ArchiverReportResponse, BackupSource, Problem},
@@ -23,11 +25,7 @@ use tokio::{
     net::TcpListener,
 };
 
-use super::{
-    single::{CHAIN, MANIFEST, REGISTRY},
-    target::{BackupDestination, BackupRetention, PARTIAL},
-    *,
-};
+use super::*;
 use crate::snapshot::tests::{HIGH_ORIGIN, Workdir};
 
 const PASSWORD: &str = "a password";
@@ -40,6 +38,18 @@ fn whole(body: Vec<u8>) -> Reply {
     (body, length)
 }
 
+/// Returns a node's answer to a request for blocks; `None` for any other request.
+fn frames(chain: Chain, request_head: &str) -> Option<Vec<u8>> {
+    let (_, query) = request_head.split_once("/blocks?from=")?;
+    let from = Height(query.split('&').next()?.parse().ok()?);
+    let mut feed = BlockFeed::new(chain, from).with_results(query.contains("receipts=true"));
+    let mut frames = Vec::new();
+    while !feed.is_at_head() {
+        frames.extend_from_slice(&feed.next_frame().unwrap());
+    }
+    Some(frames)
+}
+
 /// A chain of five blocks, a registry in front of it, and a directory for backups.
 struct Site {
     place: Workdir,
@@ -48,8 +58,9 @@ struct Site {
     replies: Arc<Mutex<BTreeMap<String, Reply>>>,
     asked: Arc<Mutex<Vec<String>>>,
     last_request_head: Arc<Mutex<String>>,
-    /// What the registry says of its own backup.
-    has_key: Arc<AtomicBool>,
+    /// The chain whose blocks the nodes stream, unless `replies` has that path.
+    streamed_chain: Arc<Mutex<Option<Chain>>>,
+    sent_bytes: Arc<AtomicUsize>,
     snapshot: Vec<u8>,
 }
 
@@ -74,7 +85,8 @@ impl Site {
             replies: Arc::default(),
             asked: Arc::default(),
             last_request_head: Arc::default(),
-            has_key: Arc::new(AtomicBool::new(true)),
+            streamed_chain: Arc::default(),
+            sent_bytes: Arc::default(),
             snapshot: fs::read(place.path("exported")).unwrap(),
             place,
         };
@@ -91,7 +103,8 @@ impl Site {
         );
         site.reply("/nodes/node1/snapshot", whole(site.snapshot.clone()));
         let (replies, asked) = (Arc::clone(&site.replies), Arc::clone(&site.asked));
-        let has_key = Arc::clone(&site.has_key);
+        let streamed_chain = Arc::clone(&site.streamed_chain);
+        let sent_bytes = Arc::clone(&site.sent_bytes);
         let last_request_head = Arc::clone(&site.last_request_head);
         tokio::spawn(async move {
             loop {
@@ -106,20 +119,19 @@ impl Site {
                 let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
                 stream.read_exact(&mut body).await.unwrap();
                 let path = head.split([' ', '?']).nth(1).unwrap().to_owned();
-                let (body, length) = replies.lock().get(&path).cloned().unwrap_or_default();
+                let reply = replies.lock().get(&path).cloned();
+                let streamed = || Some(whole(frames(streamed_chain.lock().clone()?, &head)?));
+                let (body, length) = reply.or_else(streamed).unwrap_or_default();
+                sent_bytes.fetch_add(body.len(), Ordering::SeqCst);
                 asked.lock().push(path);
                 *last_request_head.lock() = head;
                 let status =
                     serde_json::from_slice::<Problem>(&body).map_or(200, |problem| problem.status);
                 let head = format!(
-                    "HTTP/1.1 {status} Reply\r\nconnection: close\r\ncontent-length: {length}\r\n{}: {}\r\n\r\n",
-                    take::HAS_KEY_HEADER,
-                    has_key.load(Ordering::SeqCst)
+                    "HTTP/1.1 {status} Reply\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n"
                 );
-                stream
-                    .write_all(&[head.as_bytes(), &body].concat())
-                    .await
-                    .unwrap();
+                // The command closes a stream of blocks once it has those that it needs.
+                let _ = stream.write_all(&[head.as_bytes(), &body].concat()).await;
             }
         });
         site
@@ -133,23 +145,8 @@ impl Site {
         self.place.path("backups")
     }
 
-    async fn take(
-        &self,
-        keep: usize,
-        password: Option<&str>,
-    ) -> anyhow::Result<VerifiedBackupReport> {
-        let password = password.map(|text| Password::new(text.to_owned()));
-        take::take(
-            &self.registry,
-            &self.directory(),
-            &take_args(keep),
-            password.as_ref(),
-        )
-        .await
-    }
-
-    /// Starts an archive with all that a restore needs.
-    async fn archive(&self) -> (ArchiveSession, Base) {
+    /// Lets the registry describe its chain, and returns the hash of the genesis.
+    fn describe_chain(&self) -> Hash {
         let genesis = self.place.path("genesis.json");
         let (_, spec) = crate::snapshot::genesis_of(&genesis).unwrap();
         let membership = serde_json::json!({
@@ -157,45 +154,21 @@ impl Site {
         });
         self.reply("/membership", whole(membership.to_string().into_bytes()));
         self.reply("/genesis/summary", whole(fs::read(genesis).unwrap()));
+        spec.chain.genesis_hash
+    }
+
+    /// Starts an archive with all that a restore needs.
+    async fn archive(&self) -> (ArchiveSession, Base) {
+        self.describe_chain();
         let url = BackupUrl::Directory(self.directory());
         let store = ArchiveStore::create(&url, &BucketCredentials::default()).unwrap();
-        let password = Password::new(PASSWORD.to_owned());
+        let password = Some(Password::new(PASSWORD.to_owned()));
         let opening =
             ArchiveSession::open(self.registry.clone(), store, None, password, take_args(0));
         let session = Box::pin(opening).await.unwrap();
         session.save_registry(Timeline::ORIGINAL).await.unwrap();
         let base = session.take_base().await.unwrap().base;
         (session, base)
-    }
-
-    fn reported(&self) -> String {
-        self.asked.lock().last().unwrap().clone()
-    }
-
-    /// Returns what the directory holds beside its lock, sorted.
-    fn listed(&self) -> Vec<PathBuf> {
-        let entries = fs::read_dir(self.directory()).unwrap();
-        let mut paths: Vec<PathBuf> = entries.map(|entry| entry.unwrap().path()).collect();
-        paths.retain(|path| !path.ends_with(".axolotl-lock"));
-        paths.sort();
-        paths
-    }
-
-    /// Copies a backup under another name, with a changed manifest.
-    fn copy(
-        &self,
-        of: &VerifiedBackupReport,
-        name: &str,
-        change: impl FnOnce(&mut Manifest),
-    ) -> PathBuf {
-        let (path, mut manifest) = (self.directory().join(name), of.manifest.clone());
-        fs::create_dir(&path).unwrap();
-        fs::copy(of.path.join(CHAIN), path.join(CHAIN)).unwrap();
-        name.clone_into(&mut manifest.directory_name);
-        "2001-01-01T00:00:00.000Z".clone_into(&mut manifest.started_at_rfc3339);
-        change(&mut manifest);
-        fs::write(path.join(MANIFEST), serde_json::to_vec(&manifest).unwrap()).unwrap();
-        path
     }
 }
 
@@ -216,203 +189,6 @@ fn source(number: u64, oldest: u64) -> BackupSource {
         is_validator: true,
         oldest_held_block: Height(oldest),
     }
-}
-
-fn failure<T: std::fmt::Debug>(outcome: anyhow::Result<T>) -> String {
-    format!("{:#}", outcome.unwrap_err())
-}
-
-#[test]
-fn a_pruned_node_is_a_source_for_a_full_backup_only_if_no_node_has_every_block() {
-    for (oldest, state_only, expected) in [
-        ([900, 1, 1], false, &[2, 3][..]),
-        ([900, 1, 1], true, &[1, 2, 3]),
-        ([900, 500, 500], false, &[2, 3, 1]),
-    ] {
-        let expected: Vec<NodeId> = expected.iter().copied().map(NodeId::numbered).collect();
-        for origin in [Origin::ZERO, HIGH_ORIGIN] {
-            let sources = (1..)
-                .zip(oldest)
-                .map(|(number, oldest)| source(number, origin.height().0 + oldest));
-            assert_eq!(
-                source::candidates(sources.collect(), state_only, origin),
-                expected
-            );
-        }
-    }
-}
-
-#[tokio::test]
-async fn a_source_that_dies_or_sends_a_damaged_chain_is_followed_by_the_next() {
-    let site = Site::new().await;
-    let (mut damaged, length) = whole(site.snapshot.clone());
-    let half = damaged[..length / 2].to_vec();
-    damaged[length / 2] ^= 1;
-    site.reply("/nodes/node1/snapshot", (half, length));
-    site.reply("/nodes/node2/snapshot", whole(damaged));
-    site.reply("/nodes/node3/snapshot", whole(site.snapshot.clone()));
-    let good = site.take(1, None).await.unwrap();
-    assert_eq!(good.manifest.summary.source_node, NodeId::numbered(3));
-    assert!(fs::read(good.path.join(CHAIN)).unwrap() == site.snapshot);
-    assert_eq!(site.reported(), "/backup/success");
-
-    // A response that ends early without an error, as when the registry stops.
-    site.reply(
-        "/nodes/node3/snapshot",
-        whole(site.snapshot[..length - 1].to_vec()),
-    );
-    let text = failure(site.take(1, None).await);
-    for part in [
-        "node1: chain.snapshot broke off",
-        "node2: chain.snapshot: it is",
-        "truncated",
-    ] {
-        assert!(text.contains(part), "{text}");
-    }
-    assert_eq!(site.reported(), "/backup/failure");
-    assert_eq!(site.listed(), [good.path], "the last good backup, alone");
-}
-
-#[tokio::test]
-async fn a_wrong_password_or_a_second_run_writes_nothing() {
-    let site = Site::new().await;
-    let text = failure(site.take(0, Some("another")).await);
-    assert!(text.contains("the password is not the one"), "{text}");
-    assert_eq!(site.listed(), [] as [PathBuf; 0]);
-
-    let running = BackupDestination::open(&site.directory()).unwrap();
-    let text = failure(site.take(0, None).await);
-    assert!(text.contains("another backup is being written"), "{text}");
-    assert!(running.partial().path().is_dir());
-}
-
-#[tokio::test]
-async fn a_registry_without_a_password_or_a_socket_is_reported_to_need_a_password_file() {
-    let site = Site::new().await;
-    let problem = r#"{"type":"about:blank","title":"Conflict","status":409,"code":"no_backup_password","detail":"use --password-file"}"#;
-    site.reply("/backup/registry", whole(problem.as_bytes().to_vec()));
-    let text = failure(site.take(0, Some(PASSWORD)).await);
-    assert!(text.contains("needs BACKUP_PASSWORD_FILE"), "{text}");
-    let asked = site.asked.lock();
-    assert_eq!(
-        *asked,
-        ["/backup/registry", "/backup/failure"],
-        "the password is not sent"
-    );
-}
-
-#[tokio::test]
-async fn a_backup_without_the_authority_key_says_so() {
-    let site = Site::new().await;
-    let warns =
-        |outcome: &VerifiedBackupReport| outcome.text("is valid").contains("needs that signer");
-    assert!(!warns(&site.take(0, None).await.unwrap()));
-
-    let keyless = registry_backup::encrypt(PASSWORD, None, b"{}");
-    site.reply("/backup/registry", whole(keyless));
-    let opened = site.take(0, Some(PASSWORD)).await.unwrap();
-    assert!(warns(&opened), "the contents outrank the header");
-    site.has_key.store(false, Ordering::SeqCst);
-    assert!(warns(&site.take(0, None).await.unwrap()));
-}
-
-#[tokio::test]
-async fn retention_removes_only_older_backups_of_the_same_chain_and_kind() {
-    let site = Site::new().await;
-    let first = site.take(0, None).await.unwrap();
-    let old = site.copy(&first, "axolotl-old", |_| {});
-    let future = site.copy(&first, "axolotl-future", |m| {
-        m.started_at_rfc3339.replace_range(..4, "2999");
-    });
-    let mut kept = vec![
-        site.copy(&first, "axolotl-other", |m| m.genesis_hash = Hash([7; 32])),
-        site.copy(&first, "axolotl-state", |m| m.summary.is_state_only = true),
-        site.copy(&first, "axolotl-renamed", |m| m.directory_name.push('x')),
-        site.copy(&first, "axolotl-annotated", |_| {}),
-        site.directory().join("axolotl-notes.txt"),
-    ];
-    fs::write(kept[3].join("README"), "mine").unwrap();
-    fs::write(&kept[4], "mine").unwrap();
-    // What a killed run leaves.
-    site.copy(&first, PARTIAL, |_| {});
-
-    let second = site.take(3, None).await.unwrap();
-    assert_eq!(second.removed_backups, [old]);
-    let third = site.take(1, None).await.unwrap();
-    assert_eq!(third.removed_backups, [future, second.path, first.path]);
-    kept.push(third.path);
-    kept.sort();
-    assert_eq!(site.listed(), kept);
-}
-
-#[tokio::test]
-async fn retention_spares_backups_with_blocks_that_the_new_one_lacks() {
-    for origin in [Origin::ZERO, HIGH_ORIGIN] {
-        let (site, pruned) = (Site::above(origin).await, origin.first_block().next());
-        let first = site.take(0, None).await.unwrap();
-        let height = first.manifest.summary.height;
-        let older = site.copy(&first, "axolotl-older", |_| {});
-        let higher = site.copy(&first, "axolotl-higher", |m| {
-            (m.oldest_block, m.summary.height) = (pruned, height.next());
-        });
-        let mut new = Manifest {
-            oldest_block: pruned,
-            ..site.take(0, None).await.unwrap().manifest
-        };
-        let target = BackupDestination::lock(&site.directory()).unwrap();
-        let keep_one = BackupRetention {
-            backups_to_keep: NonZeroUsize::MIN,
-            may_remove_last_copy: false,
-        };
-        assert_eq!(target.apply_retention(&new, keep_one), [older]);
-
-        new.oldest_block = origin.first_block();
-        assert_eq!(target.apply_retention(&new, keep_one), [first.path]);
-        assert!(higher.is_dir());
-    }
-}
-
-#[tokio::test]
-async fn a_backup_dated_by_a_clock_ahead_displaces_no_later_one() {
-    let site = Site::new().await;
-    let later = site.take(0, None).await.unwrap();
-    let ahead = site.copy(&later, "axolotl-ahead", |m| {
-        m.started_at_rfc3339 = "2999-01-01T00:00:00.000Z".to_owned();
-        m.summary.height.0 -= 1;
-    });
-    let new = site.take(0, None).await.unwrap().manifest;
-
-    let keep_two = BackupRetention {
-        backups_to_keep: NonZeroUsize::new(2).unwrap(),
-        may_remove_last_copy: false,
-    };
-    let target = BackupDestination::lock(&site.directory()).unwrap();
-    assert_eq!(target.apply_retention(&new, keep_two), [ahead]);
-}
-
-#[tokio::test]
-async fn verifying_again_finds_damage_in_each_file() {
-    let site = Site::new().await;
-    let taken = site.take(0, None).await.unwrap();
-    let password_file = site.place.path("password");
-    fs::write(&password_file, PASSWORD).unwrap();
-    let verify =
-        async |password: Option<&Path>| inspect::verify_single(&taken.path, password).await;
-    verify(Some(&password_file)).await.unwrap();
-    for name in single::FILES {
-        let path = taken.path.join(name);
-        let bytes = fs::read(&path).unwrap();
-        fs::write(&path, &bytes[..bytes.len() - 2]).unwrap();
-        let text = failure(verify(None).await);
-        assert!(text.contains(name), "{text}");
-        fs::write(&path, bytes).unwrap();
-    }
-    let key = axolotl_common::KeyPair::from_seed(&[77; 32]);
-    let foreign = registry_backup::encrypt(PASSWORD, Some(&key), b"{}");
-    fs::write(taken.path.join(REGISTRY), foreign).unwrap();
-
-    let text = failure(verify(Some(&password_file)).await);
-    assert!(text.contains("not the authority key"), "{text}");
 }
 
 #[test]

@@ -162,7 +162,7 @@ pub(super) async fn verify(
     let spec = backup.read_genesis(env::temp_dir()).await?;
     let (has_key, appointment) = backup.verify_registry(&spec, password)?;
     manifest.has_authority_key = has_key.or(manifest.has_authority_key);
-    let (contents, _) = backup.verify_chain(&spec, 100, appointment).await?;
+    let contents = backup.verify_chain(&spec, appointment).await?;
     ensure!(
         manifest.describes(&spec, &contents),
         "{}: its manifest describes another backup; its files were mixed up",

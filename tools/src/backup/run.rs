@@ -1,0 +1,223 @@
+//! One run of `axolotl backup` without `--follow`, and the schedule that repeats it.
+//!
+//! A run adds a base, the registry's backup and the packs that the archive lacks. It never writes a
+//! segment: segments show that a continuous archiver wrote the archive, which a restored chain may
+//! therefore adopt.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant, SystemTime},
+};
+
+use anyhow::{Context, bail, ensure};
+use axolotl_archive::{Archive, ArchiveError, ArchiveStore, TimelineId};
+use axolotl_client::{output, registry::RegistryClient};
+use axolotl_common::error_chain;
+use axolotl_userfile::time::{format_rfc3339_seconds, parse_rfc3339};
+use tokio::{runtime::Handle, time::sleep};
+
+use super::{
+    BackupJob, RETRY_INTERVAL, VerifiedBackupReport, packing,
+    session::{ArchiveSession, LaterTimeline, NewlyStoredBase, TimelineDisowned},
+    single::{Manifest, run_detached},
+    singles, source,
+    stored::{lost_packs_advice, plain_directory},
+};
+
+const STORED: &str = "is written and verified";
+
+/// Takes one backup, and prints it.
+pub(super) async fn once(job: &Arc<BackupJob>) -> anyhow::Result<()> {
+    let outcome = take(job).await?;
+    if job.args.output.json {
+        output::print_json(&outcome)
+    } else {
+        output::print(&outcome.text(STORED))
+    }
+}
+
+/// Takes backups for ever. A restarted schedule continues from its last backup.
+pub(super) async fn repeat(job: &Arc<BackupJob>, interval: Duration) -> anyhow::Result<()> {
+    // After an error, begin at once: that run reports the cause.
+    let last = last_backup_time(job).await.ok().flatten();
+    let age = last.and_then(|time| time.elapsed().ok());
+    let mut wait = age.map_or(Duration::ZERO, |age| interval.saturating_sub(age));
+
+    loop {
+        if !wait.is_zero() {
+            let due = format_rfc3339_seconds(SystemTime::now() + wait);
+            output::note(&format!("Next backup at {due}"));
+            sleep(wait).await;
+        }
+
+        let started = Instant::now();
+        wait = match take(job).await {
+            Ok(outcome) => {
+                let text = if job.args.output.json {
+                    serde_json::to_string(&outcome)?
+                } else {
+                    outcome.text(STORED)
+                };
+                // Ignore a failure to print: backups must go on when nobody reads the output.
+                let _ = output::print(&format!("{text}\n"));
+                interval.saturating_sub(started.elapsed())
+            }
+            Err(error) => {
+                output::note(&format!("axolotl: {}", error_chain(error.as_ref())));
+                interval.min(RETRY_INTERVAL)
+            }
+        };
+    }
+}
+
+/// Returns when the last complete backup at the job's target was started.
+async fn last_backup_time(job: &BackupJob) -> anyhow::Result<Option<SystemTime>> {
+    let url = &job.destination_url;
+    let access = &job.args.backup_credentials;
+    let credentials = access.credentials(url, &job.setting_sources)?;
+    let of_base = Archive::latest_base_time(&ArchiveStore::append(url, &credentials)?)?;
+    let of_singles = singles::find(url)?
+        .into_iter()
+        .filter_map(|single| parse_rfc3339(&single.manifest?.started_at_rfc3339).ok())
+        .max();
+
+    // The run that stored the latest base may have been interrupted before its packs. The registry
+    // hears only of runs that were completed.
+    let reported = job.registry()?.status().await?.newest_verified_backup;
+    let completed = reported.and_then(|backup| parse_rfc3339(&backup.started_at).ok());
+    Ok(of_base.min(completed).max(of_singles))
+}
+
+/// Takes a backup, and notifies the registry of the outcome.
+pub(super) async fn take(job: &Arc<BackupJob>) -> anyhow::Result<VerifiedBackupReport> {
+    let registry = job.registry()?;
+    let started = Instant::now();
+
+    let detached = Arc::clone(job);
+    let outcome = run_detached(move || Handle::current().block_on(store(&detached)))
+        .await
+        .with_context(|| job.destination_url.to_string());
+
+    let summary = outcome.as_ref().map(|outcome| &outcome.manifest.summary);
+    source::report(&registry, started.into(), summary).await;
+    outcome
+}
+
+/// Adds to the archive what it lacks of the chain. Blocks the calling thread.
+pub(super) async fn store(job: &BackupJob) -> anyhow::Result<VerifiedBackupReport> {
+    let time = SystemTime::now();
+    let started = Instant::now();
+    let session = Box::pin(open_unless_superseded(job))
+        .await
+        .map_err(|error| advise_on_later_timeline(error, job))?;
+
+    let new = Box::pin(store_base(&session)).await?;
+    let line = &new.base.held_blocks.chain_end.timelines;
+    let height = new.base.height();
+    let has_key = session.save_registry(line.current()).await?;
+
+    // The base has only the state, so pack the older blocks.
+    let mut catalog = session.archive.merged_catalog()?;
+    Box::pin(packing::pack_up_to(&session, line, &mut catalog, height))
+        .await
+        .context("the state is stored, but not all older blocks; repeat the command to continue")?;
+    session.apply_retention(line);
+
+    if let Some(timeline) = session.disowned_timeline(line)? {
+        bail!("the backup is stored, but {}", TimelineDisowned(timeline));
+    }
+    let lost = catalog.lost_packs(line);
+    ensure!(
+        lost.is_empty(),
+        "the backup is stored, but {}",
+        lost_packs_advice(&lost)
+    );
+
+    let oldest_block = catalog.oldest_block(line, height).unwrap_or(height);
+    if !session.spec.origin().is_history_complete(oldest_block) {
+        output::note(&format!(
+            "warning: no source has the blocks below {oldest_block}, so the backup lacks them"
+        ));
+    }
+
+    Ok(VerifiedBackupReport {
+        path: job.destination_url.to_string().into(),
+        manifest: Manifest {
+            has_authority_key: Some(has_key),
+            oldest_block,
+            ..Manifest::new(
+                new.base.id.clone(),
+                time,
+                &session.spec,
+                &new.contents,
+                line.clone(),
+                new.summary,
+            )
+        },
+        was_registry_backup_decrypted: job.password.is_some(),
+        removed_backups: Vec::new(),
+        elapsed_secs: started.elapsed().as_secs_f64(),
+    })
+}
+
+/// Opens the archive, unless the target shows that the chain has gone on without this site. That
+/// site's backups would look current, and expire the ones that count.
+async fn open_unless_superseded(job: &BackupJob) -> anyhow::Result<ArchiveSession> {
+    let options = &job.args.options;
+    if plain_directory(&job.destination_url).is_some() {
+        check_single_backups(job, &job.registry()?).await?;
+    }
+    let session = job.session().await?;
+
+    // Read the archive before the node, so that another writer's new base cannot seem to be ahead.
+    let bases = session.archive.merged_catalog()?.base_snapshots;
+    let head = source::head(&session.registry, &session.spec, options).await?;
+    session.watch().poll_end(head.next_block_epoch)?;
+    session.catalog_to_continue(&head)?;
+
+    let timeline = TimelineId::from(head.timelines.current());
+    let is_archive_ahead = bases
+        .iter()
+        .any(|base| base.timeline() == timeline && base.height() > head.height);
+    ensure!(!is_archive_ahead, ArchiveError::Ahead);
+    Ok(session)
+}
+
+/// Fails if a directory without an archive has a single backup of a later timeline. Even an empty
+/// archive there would hide that backup from a `restore` of 0.7.
+async fn check_single_backups(job: &BackupJob, registry: &RegistryClient) -> anyhow::Result<()> {
+    if singles::find(&job.destination_url)?.is_empty() {
+        return Ok(());
+    }
+
+    let spec = source::fetch_chain_spec(registry).await?;
+    let head = source::head(registry, &spec, &job.args.options).await?;
+    let latest = singles::ends_at(&job.destination_url, &spec)?
+        .iter()
+        .map(|end| TimelineId::from(end.timelines.current()))
+        .max();
+    Ok(LaterTimeline::check(latest, &head)?)
+}
+
+fn advise_on_later_timeline(error: anyhow::Error, job: &BackupJob) -> anyhow::Error {
+    let Some(LaterTimeline(later)) = error.downcast_ref() else {
+        return error;
+    };
+    anyhow::anyhow!(
+        "{error}. Nothing was written. If timeline {number} was a rehearsal, run `axolotl backup disown {} --timeline {number}`",
+        job.destination_url,
+        number = later.first_epoch
+    )
+}
+
+/// Stores a base. Retention normally follows it, so if it does not fit, makes room and tries again.
+async fn store_base(session: &ArchiveSession) -> anyhow::Result<NewlyStoredBase> {
+    match Box::pin(session.take_base()).await {
+        Err(error) if matches!(error.downcast_ref(), Some(ArchiveError::Full { .. })) => {
+            let head = source::head(&session.registry, &session.spec, &session.options).await?;
+            session.apply_retention(&head.timelines);
+            Box::pin(session.take_base()).await
+        }
+        taken => taken,
+    }
+}
