@@ -227,8 +227,11 @@ With --every, --json prints one line for each backup.")]
   axolotl restore backups --password-file backup.pass --disk /mnt/observer
   axolotl restore backups --password-file backup.pass --height 1200 --docker
   axolotl restore chain.snapshot --genesis genesis.json --authority-key key --config chain.toml
+  axolotl restore backups --password-file backup.pass --registry-only    # the validators run on other machines
+  axolotl restore backups --password-file backup.pass --no-start         # new validators for other machines
 
-It asks before it takes over or drops a block, and overwrites no data.")]
+It asks before it takes over or drops a block, and overwrites no data. If it prints steps for other machines or for the
+holders of keys, take them, and repeat it.")]
     #[command(display_order = RECOVER)]
     Restore(Box<RestoreArgs>),
     /// Export, verify and import state snapshots.

@@ -4,16 +4,23 @@
 //! Every restore runs the same [`pipeline`], which puts the data into a [`target`]. This module
 //! chooses the target from the flags, and starts the chain when the pipeline is done. The chain's
 //! *history*, its older blocks, is delivered after that start.
+//!
+//! What belongs to another machine or to a key's holder is printed as [`steps`]. Only
+//! [`registry_only`] bypasses the pipeline, because it leaves the chain's blocks alone.
 
 mod backup;
+mod by_hand;
 mod chain;
 mod claims;
+mod diagnosis;
 mod history;
 mod new_site;
 mod old_history;
+mod own_keys;
 mod pipeline;
 mod plan;
 mod planning;
+mod registry_only;
 mod repeat;
 mod report;
 mod restart;
@@ -21,6 +28,7 @@ mod revive;
 mod settings;
 mod site;
 mod sources;
+mod steps;
 mod survey;
 mod target;
 mod timeline;
@@ -28,17 +36,19 @@ mod trees;
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
+use anyhow::ensure;
 use axolotl_client::{
     options::{self, OutputArgs},
-    output::{self, quoted},
+    output::{self, UsageError, quoted},
 };
-use axolotl_common::registry_api::MAX_SPARES;
+use axolotl_common::{Epoch, registry_api::MAX_SPARES};
 use axolotl_settings::value;
 use clap::{Args, value_parser};
 
 use self::{
-    claims::MountedVolumeClaims, history::DeferredHistoryDelivery, pipeline::PreparedRestore,
-    revive::RecoveryDecision, target::RestoreTarget, timeline::TimelineSelector,
+    claims::MountedVolumeClaims, diagnosis::Diagnosis, history::DeferredHistoryDelivery,
+    pipeline::PreparedRestore, repeat::AlreadyRestarted, revive::RecoveryDecision,
+    steps::ManualStep, target::RestoreTarget, timeline::TimelineSelector,
 };
 use crate::{
     backup::stored::AccessArgs,
@@ -57,16 +67,11 @@ pub struct RestoreArgs {
     /// A directory or s3:// URL that `axolotl backup` wrote to, or a snapshot file [default: BACKUP_URL, if the chain's settings survive].
     #[arg(id = "source", value_name = "SOURCE")]
     backup_or_snapshot_location: Option<PathBuf>,
-    /// With a snapshot file: the chain's genesis.json.
-    #[arg(
-        long = "genesis",
-        value_name = "FILE",
-        requires = "source",
-        conflicts_with = "claims"
-    )]
+    /// With a snapshot file, or with --registry-only and no backup: the chain's genesis.json.
+    #[arg(long = "genesis", value_name = "FILE", conflicts_with = "claims")]
     #[arg(id = "genesis")]
     genesis_file: Option<PathBuf>,
-    /// Print the plan, and change nothing.
+    /// Print the plan, or the command that repairs a running chain, and change nothing.
     #[arg(long)]
     dry_run: bool,
     /// Also use this data directory of a surviving node; repeat for each.
@@ -88,9 +93,18 @@ pub struct RestoreArgs {
         conflicts_with = "unpack"
     )]
     new_epoch: Option<u64>,
-    /// Restart the chain into the home, but start nothing: its data directories are for machines that you run by hand.
+    /// For several machines: restart the chain with new validators, start nothing, and print each machine's steps.
     #[arg(long, conflicts_with_all = ["unpack", "claims", "docker"])]
     no_start: bool,
+    /// With --no-start: each validator makes its key on its own machine, as it always does on a chain with owners.
+    #[arg(long, requires = "no_start")]
+    own_keys: bool,
+    /// For several machines: restore only the registry, from SOURCE or --authority-key. Repeat the command once the registry
+    /// runs, and it takes over the validators.
+    #[arg(long, conflicts_with_all = [
+        "no_start", "unpack", "old_history", "claims", "docker", "height", "timeline", "epoch", "nodes", "spares", "approvals", "accept_data_loss",
+    ])]
+    registry_only: bool,
     /// Start nothing, but write snapshot, genesis, registry backup and settings to this new directory.
     #[arg(id = "unpack", long = "unpack", value_name = "DIR")]
     unpack_into_dir: Option<PathBuf>,
@@ -126,7 +140,7 @@ pub struct RestoreArgs {
     #[arg(long = "appointment", value_name = "FILE", help_heading = CONSENT_HEADING)]
     #[arg(id = "appointment")]
     authority_appointment_file: Option<PathBuf>,
-    /// For a restart: file with the authority key, unless the registry or backup has it, or AUTHORITY_COMMAND signs.
+    /// File with the authority key, unless the registry or backup has it, or AUTHORITY_COMMAND signs.
     #[arg(long = "authority-key", value_name = "FILE", help_heading = CONSENT_HEADING)]
     #[arg(id = "authority_key")]
     authority_key_file: Option<PathBuf>,
@@ -184,6 +198,15 @@ pub async fn run(
         return Ok(ExitCode::SUCCESS);
     }
 
+    if args.registry_only {
+        Box::pin(registry_only::run(&args, settings, &environment)).await?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    ensure!(
+        args.genesis_file.is_none() || args.backup_or_snapshot_location.is_some(),
+        UsageError("--genesis needs a snapshot file as SOURCE, or --registry-only".to_owned())
+    );
+
     let target = if let Some(claims) = args
         .volume_claims_dir
         .as_deref()
@@ -202,11 +225,30 @@ pub async fn run(
         settings.sources.set("SPARE_NODES", spares.to_string());
     }
 
+    // Ask the registry first: what it advises is useful even if no plan can be made.
+    let diagnosis = if args.dry_run && target.starts_chain() {
+        Box::pin(diagnosis::take(&args, &settings.sources)).await?
+    } else {
+        Diagnosis::default()
+    };
+    if diagnosis.is_whole_answer {
+        diagnosis.show(args.output.json)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    if !diagnosis.repairs.is_empty() {
+        output::note(&steps::text(&diagnosis.repairs));
+    }
+
+    let prepared = Box::pin(pipeline::run(&args, &target, &mut settings, &environment)).await;
     let PreparedRestore {
         mut report,
         recovery_to_request,
         old_blocks_to_deliver,
-    } = Box::pin(pipeline::run(&args, &target, &mut settings, &environment)).await?;
+    } = match prepared {
+        Ok(prepared) => prepared,
+        Err(error) => return finish_repeated_restart(&args, &settings, error),
+    };
+    report.steps = diagnosis.repairs;
 
     if !target.leaves_site_unchanged(&args) {
         match target {
@@ -224,7 +266,11 @@ pub async fn run(
                 }
             }
             RestoreTarget::StoppedSite => {
-                output::note(&manual_start_instructions(&args, &settings)?);
+                settings::ensure_restored_file(&args.site, &settings.sources)?;
+                report.steps = start_steps(&args, &settings, report.new_epoch_after_restart)?;
+                if !args.output.json {
+                    steps::show("Restored, and started nothing.", true, &report.steps, false)?;
+                }
             }
             _ => {}
         }
@@ -286,19 +332,39 @@ async fn start(
     Ok(code)
 }
 
-/// Returns the instructions for starting a site that was restored with `--no-start`.
-fn manual_start_instructions(
+/// Returns the steps that start a site that `--no-start` has restored. `new_epoch` is that of its
+/// restart, unless an earlier run has made it.
+fn start_steps(
     args: &RestoreArgs,
     settings: &ProcessSettings,
-) -> anyhow::Result<String> {
-    let home = args.site.home()?;
-    let path_in_home = |name: &str| quoted(&home.join(name).to_string_lossy());
-    let settings_file = settings::ensure_restored_file(&args.site, &settings.sources)?;
-    Ok(format!(
-        "Restored, and started nothing. Check that {} has the chain's tokens and TLS, and start the registry with it on {}. Move each \
-         of {}/nodeK/data to its machine, and keep no copy: two nodes with one key would double-sign (docs/disasters.md).",
-        quoted(&settings_file.to_string_lossy()),
-        path_in_home("registry"),
-        path_in_home("nodes")
-    ))
+    new_epoch: Option<Epoch>,
+) -> anyhow::Result<Vec<ManualStep>> {
+    if let Some(epoch) = new_epoch
+        && let Some(steps) = own_keys::start_steps(args, &settings.sources, epoch)?
+    {
+        return Ok(steps);
+    }
+    Ok(by_hand::start_site(&args.site.home()?, &settings.sources))
+}
+
+/// Prints the last steps of a restart again, if `error` only says that it is signed already, and its
+/// validators are on their own machines. Otherwise returns `error`.
+fn finish_repeated_restart(
+    args: &RestoreArgs,
+    settings: &ProcessSettings,
+    error: anyhow::Error,
+) -> anyhow::Result<ExitCode> {
+    if let Some(AlreadyRestarted(restart)) = error.downcast_ref::<AlreadyRestarted>()
+        && let Some(start) =
+            own_keys::start_steps(args, &settings.sources, restart.created_timeline)?
+    {
+        steps::show(
+            &format!("Finished: {error}."),
+            !args.dry_run,
+            &start,
+            args.output.json,
+        )?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    Err(error)
 }

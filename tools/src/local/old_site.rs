@@ -55,7 +55,7 @@ pub(crate) async fn ensure_no_survivors(
     ensure!(
         alive.is_empty(),
         "the old chain may still be running, and going on without it would fork it:\n  {}\nRecover it from its surviving validators \
-         (docs/disasters.md). If that is impossible, stop these nodes, and give `axolotl restore` their data with --disk.\n\
+         (docs/disasters.md); a lost registry needs `axolotl restore --registry-only`. If that is impossible, stop these nodes, and give `axolotl restore` their data with --disk.\n\
          For a rehearsal, leave them running, and use a machine that cannot reach them",
         alive.join("\n  ")
     );

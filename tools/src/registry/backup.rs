@@ -298,7 +298,10 @@ fn transfer_ownership(path: &Path, owner: &Metadata) {
 
 /// Fails if the registry of `authority` may still be running at `address`. If it runs elsewhere,
 /// the nodes notice, and refuse the restored copy.
-async fn ensure_not_running(address: &HealthArgs, authority: &PublicKey) -> anyhow::Result<()> {
+pub(crate) async fn ensure_not_running(
+    address: &HealthArgs,
+    authority: &PublicKey,
+) -> anyhow::Result<()> {
     let url = format!("http://{}", SocketAddr::new(address.addr, address.port));
     let registry = RegistryClient::new(url.parse()?, TlsTrust::System, None)?
         .with_timeout(LIVENESS_PROBE_TIMEOUT);

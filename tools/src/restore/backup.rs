@@ -73,7 +73,7 @@ pub(super) struct RegistryBackup {
 }
 
 impl RegistryBackup {
-    fn decrypt(file: Vec<u8>, password: &Password) -> anyhow::Result<Self> {
+    pub(super) fn decrypt(file: Vec<u8>, password: &Password) -> anyhow::Result<Self> {
         let (authority_key, json) = registry_backup::decrypt(password, &file)?;
         Ok(Self {
             encrypted_file: file,

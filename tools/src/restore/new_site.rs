@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use axolotl_chain::Chain;
 use axolotl_client::output::quoted;
 use axolotl_common::{
     Appointment, Hash, Member, NodeId, SignedRecord, key_file,
@@ -206,77 +207,107 @@ impl NewSite<'_> {
         Ok(())
     }
 
-    /// Creates the registry's store from the genesis, the authority key and the chain's records.
     fn create_registry(&self, restart: &SignedRecord) -> anyhow::Result<()> {
-        let signer = self.signer;
-        let data_dir = self.staging.registry_dir();
-        let record_file = self.staging.record_path();
-        create_private_dir(&data_dir)?;
-
-        // Without the earlier records, the registry would not know the old validators, the forks
-        // and the parameters until the new validators run.
         let validator = restart.record.members.first().context("no validators")?;
         let validator_dir = self.staging.node_dir(&validator.node_id);
         let chain = restart::read_chain(&validator_dir, &node_password(self.startup))?;
-        let records_file = self.staging.path().join("records.json");
-        write_atomic(
-            &records_file,
-            &serde_json::to_vec(&chain.epochs().records()?)?,
-        )?;
-
-        let appointment_file = self.staging.path().join("appointment.json");
-        if let Some(appointment) = &signer.appointment {
-            write_atomic(&appointment_file, &serde_json::to_vec(appointment)?)?;
-        }
-        let credentials = AuthorityProofFiles {
-            appointment_file: signer
-                .appointment
-                .as_ref()
-                .map(|_| appointment_file.as_path()),
-            epoch_records_file: Some(&records_file),
-            restart_record_file: Some(&record_file),
-        };
-
-        // A registry that signs through an external program gets only the public key, even if this
-        // command was given the private key.
-        let external_key = self
-            .startup
-            .role_settings
-            .text(Role::Registry, "AUTHORITY_PUBLIC_KEY");
-        match (&signer.key, external_key) {
-            (AuthorityKeyLocation::Outside(command), _) => adopt_with_external_signer(
-                &data_dir,
-                self.genesis_file,
-                command.public(),
-                credentials,
-            )?,
-            (_, Some(key)) => adopt_with_external_signer(
-                &data_dir,
-                self.genesis_file,
-                key.trim().parse()?,
-                credentials,
-            )?,
-            (AuthorityKeyLocation::Here(pair), None) => {
-                let password = key_password(self.startup)?;
-                let password = password.as_deref().map(String::as_str);
-                let key_destination = key_path(self.startup, self.staging)?;
-
-                // `adopt` reads the key from a file, which is removed even if `adopt` fails.
-                let temporary_key = self.staging.path().join("authority_key");
-                write_atomic(&temporary_key, key_file::write(pair, password).as_bytes())?;
-                let adopted = adopt(
-                    &data_dir,
-                    &key_destination,
-                    self.genesis_file,
-                    &temporary_key,
-                    credentials,
-                    password,
-                );
-                remove_if_exists(&temporary_key)?;
-                adopted?
-            }
-        };
-        remove_if_exists(&records_file)?;
-        Ok(())
+        create_registry(
+            self.startup,
+            self.staging,
+            self.genesis_file,
+            self.signer,
+            &chain,
+            &self.staging.record_path(),
+        )
     }
+}
+
+/// Stages the registry's store of a restarted chain, from the genesis, the authority key, the
+/// records of `chain` and the restart's `record_file`.
+pub(super) fn create_registry(
+    startup: &StartupOptions,
+    staging: &StagingDir,
+    genesis_file: &Path,
+    signer: &RestartRecordSigner,
+    chain: &Chain,
+    record_file: &Path,
+) -> anyhow::Result<()> {
+    let data_dir = staging.registry_dir();
+    create_private_dir(&data_dir)?;
+
+    // Without the earlier records, the registry would not know the old validators, the forks and
+    // the parameters until the new validators run.
+    let records_file = staging.path().join("records.json");
+    write_atomic(
+        &records_file,
+        &serde_json::to_vec(&chain.epochs().records()?)?,
+    )?;
+
+    let appointment_file = staging.path().join("appointment.json");
+    if let Some(appointment) = &signer.appointment {
+        write_atomic(&appointment_file, &serde_json::to_vec(appointment)?)?;
+    }
+    let proofs = AuthorityProofFiles {
+        appointment_file: signer
+            .appointment
+            .as_ref()
+            .map(|_| appointment_file.as_path()),
+        epoch_records_file: Some(&records_file),
+        restart_record_file: Some(record_file),
+    };
+
+    adopt_chain(
+        startup,
+        staging,
+        &data_dir,
+        genesis_file,
+        &signer.key,
+        proofs,
+    )?;
+    remove_if_exists(&records_file)?;
+    Ok(())
+}
+
+/// Builds a registry's store in `data_dir`, as `registry adopt` does. The staging directory must exist.
+pub(super) fn adopt_chain(
+    startup: &StartupOptions,
+    staging: &StagingDir,
+    data_dir: &Path,
+    genesis_file: &Path,
+    key: &AuthorityKeyLocation,
+    proofs: AuthorityProofFiles<'_>,
+) -> anyhow::Result<()> {
+    // A registry that signs through an external program gets only the public key, even if this
+    // command was given the private key.
+    let external_key = startup
+        .role_settings
+        .text(Role::Registry, "AUTHORITY_PUBLIC_KEY");
+    match (key, external_key) {
+        (AuthorityKeyLocation::Outside(command), _) => {
+            adopt_with_external_signer(data_dir, genesis_file, command.public(), proofs)?
+        }
+        (_, Some(key)) => {
+            adopt_with_external_signer(data_dir, genesis_file, key.trim().parse()?, proofs)?
+        }
+        (AuthorityKeyLocation::Here(pair), None) => {
+            let password = key_password(startup)?;
+            let password = password.as_deref().map(String::as_str);
+            let key_destination = key_path(startup, staging)?;
+
+            // `adopt` reads the key from a file, which is removed even if `adopt` fails.
+            let temporary_key = staging.path().join("authority_key");
+            write_atomic(&temporary_key, key_file::write(pair, password).as_bytes())?;
+            let adopted = adopt(
+                data_dir,
+                &key_destination,
+                genesis_file,
+                &temporary_key,
+                proofs,
+                password,
+            );
+            remove_if_exists(&temporary_key)?;
+            adopted?
+        }
+    };
+    Ok(())
 }

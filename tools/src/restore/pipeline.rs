@@ -24,7 +24,7 @@ use super::{
     backup::Backup,
     claims,
     history::{self, DeferredHistoryDelivery},
-    old_history,
+    old_history, own_keys,
     plan::RestoreProcedure,
     planning::{self, RestorePlan},
     report::RestoreReport,
@@ -42,6 +42,10 @@ use crate::{
     settings::{ProcessSettings, report},
     up::{StartupOptions, check, keys::probe_authority_command, staging::StagingDir},
 };
+
+pub(super) const OLD_SITE_QUESTION: &str = "A registry or validators that are only cut off could fork the chain. Are the lost ones off for good?";
+pub(super) const SETTINGS_UNKNOWN: &str = "the chain's settings are not all known, so it could come back without its tokens and TLS; name them with \
+    --config FILE, or pass --config /dev/null if it had none";
 
 /// A restore whose plan is made, with all that the remaining steps need.
 pub(super) struct PlannedRestore<'a> {
@@ -87,6 +91,12 @@ impl PlannedRestore<'_> {
         self.plan.procedure == RestoreProcedure::Restart
     }
 
+    /// Returns whether the new validators of a restart make their keys on their own machines.
+    pub(super) fn validators_make_own_keys(&self) -> bool {
+        let has_owners = self.plan.last_kept_block.chain_ownership.is_some();
+        matches!(self.target, RestoreTarget::StoppedSite) && (has_owners || self.args.own_keys)
+    }
+
     fn required_consents(&self) -> Vec<RequiredConsent> {
         let may_lose_blocks = self.plan.procedure.may_lose_blocks();
 
@@ -99,7 +109,7 @@ impl PlannedRestore<'_> {
         if may_lose_blocks || !self.survey.has_own_registry() {
             consents.push(RequiredConsent {
                 cli_flag: "--old-site-is-off",
-                question: "A registry or validators that are only cut off could fork the chain. Are the lost ones off for good?",
+                question: OLD_SITE_QUESTION,
                 is_given: self.args.old_site_is_off,
             });
         }
@@ -289,6 +299,11 @@ impl PlannedRestore<'_> {
             return Ok(history::DeferredHistory::of_survivors(self));
         }
 
+        if self.validators_make_own_keys() {
+            Box::pin(own_keys::stage(self, staging)).await?;
+            return Ok(history::DeferredHistory::of_survivors(self));
+        }
+
         let staged = restart::stage(self, staging).await;
         if let Err(error) = &staged
             && matches!(self.target, RestoreTarget::Claims(_))
@@ -330,7 +345,7 @@ impl PlannedRestore<'_> {
 /// Returns the saved settings in the order in which they are applied: the backup's, and then those
 /// of the site's registry. The registry's are newer, but the files that they name may be lost. If
 /// none is lost, the backup's settings are left out.
-fn saved_settings(
+pub(super) fn saved_settings(
     registry_settings: Option<SavedSettings>,
     backup: Option<&Backup>,
 ) -> Vec<SavedSettings> {
@@ -361,6 +376,13 @@ fn saved_settings(
         .collect()
 }
 
+/// Returns the URL that replaces the saved `BACKUP_URL`, if the chain's backup continues in `backup`.
+pub(super) fn archive_url(backup: Option<&Backup>) -> Option<String> {
+    backup
+        .filter(|backup| backup.is_continuous)
+        .map(|backup| backup.url.to_string())
+}
+
 /// Plans a restore and, unless it is a dry run, puts the data in place. Holds the site's lock
 /// until it returns.
 pub(super) async fn run(
@@ -376,15 +398,8 @@ pub(super) async fn run(
     // If an earlier run was interrupted while moving its staged data into place, finish that move
     // first. Otherwise the inspection of the disks below would see a mix of old and new data. The
     // plan then recognises that the restart is done, so that only the old blocks are left to restore.
-    if staging.is_ready() {
-        ensure!(
-            !target.leaves_site_unchanged(args),
-            "an interrupted restore is moving its data into place; `{}` finishes it",
-            startup.command("restore")
-        );
-        output::note("Finishing an interrupted restore …");
-        site.publish(&staging, &startup, &settings.sources)?;
-    }
+    let is_read_only = target.leaves_site_unchanged(args);
+    site.finish_publishing(&staging, &startup, &settings.sources, is_read_only)?;
 
     // Find the site's registry and the backup, and the settings that each of them has saved.
     let work_dir = target.create_work_dir(args)?;
@@ -407,10 +422,7 @@ pub(super) async fn run(
         Vec::new()
     };
 
-    let archive_url = backup
-        .as_ref()
-        .filter(|backup| backup.is_continuous)
-        .map(|backup| backup.url.to_string());
+    let archive_url = archive_url(backup.as_ref());
     let is_registry_running = site::registry_client(&startup, &settings.sources).is_some();
     let are_settings_known = !matches!(target, RestoreTarget::Site)
         || settings.sources.config_file.is_some()
@@ -486,8 +498,7 @@ pub(super) async fn run(
     let needs_settings = needs_staging || !is_registry_running;
     ensure!(
         are_settings_known || !needs_settings,
-        UsageError("the chain's settings are not all known, so it could come back without its tokens and TLS; name them with --config FILE, or pass \
-               --config /dev/null if it had none".to_owned())
+        UsageError(SETTINGS_UNKNOWN.to_owned())
     );
     restore.check(&provisional_settings).await?;
     let decision = RecoveryDecision::of(&restore)?;

@@ -18,7 +18,7 @@ use super::{
     RestoreArgs,
     backup::{Backup, VerifiedBackupSpan},
     plan::{self, RestoreProcedure, SurvivingDisk},
-    repeat::{EarlierChainRestart, RequestedRestartBlock},
+    repeat::{AlreadyRestarted, EarlierChainRestart, RequestedRestartBlock},
     survey::{RestoreSurvey, knows_timeline},
     timeline::{self, TimelineSelector, timeline_of},
 };
@@ -589,13 +589,7 @@ fn check_not_restarted(
     let Some(restart) = earlier else {
         return Ok(());
     };
-    bail!(
-        "this site was already restarted from block {}, as timeline {}, and no later block was found; nothing was changed. If its \
-         validators are on other machines, start them there, or pass their data with --disk. {}",
-        restart.restarted_from_height,
-        restart.created_timeline,
-        restart.how_to_abandon()
-    )
+    bail!(AlreadyRestarted(restart))
 }
 
 /// Plans a restart from block `target` of the chain that ends at `best`. The caller sets the epoch.

@@ -83,6 +83,17 @@ impl EarlierChainRestart {
     }
 }
 
+/// The site's registry has restarted from the block that a command would restart from.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this site was already restarted from block {}, as timeline {}, and no later block was found; nothing was changed. If its \
+     validators are on other machines, start them there, or pass their data with --disk. {}",
+    .0.restarted_from_height,
+    .0.created_timeline,
+    .0.how_to_abandon()
+)]
+pub(super) struct AlreadyRestarted(pub(super) EarlierChainRestart);
+
 /// The block from which a command asks to restart.
 pub(super) struct RequestedRestartBlock {
     /// The timelines that lead to the block.

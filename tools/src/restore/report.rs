@@ -15,6 +15,7 @@ use super::{
     planning::RestorePlan,
     repeat::EarlierChainRestart,
     sources::HistorySources,
+    steps::{self, ManualStep, StepsAwaited},
     survey::RestoreSurvey,
 };
 use crate::backup::inspect::block_time;
@@ -41,7 +42,7 @@ pub(super) struct RestoreReport {
     oldest_restored_height: Option<Height>,
     /// For a restart: the new epoch.
     #[serde(rename = "epoch")]
-    new_epoch_after_restart: Option<Epoch>,
+    pub(super) new_epoch_after_restart: Option<Epoch>,
     /// For a moved chain: what becomes of the blocks before its genesis.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) old_history: Option<OldHistoryPlan>,
@@ -49,6 +50,9 @@ pub(super) struct RestoreReport {
     /// The files that the holders of offline keys must approve, if nothing else is missing.
     #[serde(rename = "to_approve", skip_serializing_if = "Option::is_none")]
     restart_awaiting_approval: Option<UnapprovedRestart>,
+    /// What is left for other machines, for holders of keys, or for other commands.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) steps: Vec<ManualStep>,
     /// The flags with which the operator consents to this plan.
     #[serde(rename = "needs")]
     pub(super) required_consent_flags: Vec<&'static str>,
@@ -187,6 +191,7 @@ impl RestoreReport {
             old_history: None,
             offline_keys,
             restart_awaiting_approval: None,
+            steps: Vec::new(),
             required_consent_flags: consent_flags,
             was_restore_carried_out: false,
             highest_certified_height: survey
@@ -216,18 +221,25 @@ impl RestoreReport {
         }
     }
 
-    /// Returns the error of a failed restore unchanged. If only approvals are missing, first prints
-    /// the JSON report, from which a script learns which files must be approved.
+    /// Returns the error of a failed restore unchanged. If only approvals or other machines' steps
+    /// are missing, first prints those steps, or the JSON report that names them.
     pub(super) fn report_missing_approvals(
         &mut self,
         error: anyhow::Error,
         is_json: bool,
     ) -> anyhow::Error {
         self.restart_awaiting_approval = error.downcast_ref().cloned();
-        if is_json && self.restart_awaiting_approval.is_some() {
-            // Ignore a failure to print. This program exits with code 0 on a broken pipe, so
-            // returning that error would make the failed restore look successful.
+        if let Some(StepsAwaited(awaited)) = error.downcast_ref::<StepsAwaited>() {
+            self.steps.clone_from(awaited);
+        }
+
+        // Ignore a failure to print. This program exits with code 0 on a broken pipe, so returning
+        // that error would make the failed restore look successful.
+        let has_steps = !self.steps.is_empty();
+        if is_json && (has_steps || self.restart_awaiting_approval.is_some()) {
             let _ = output::print_json(&*self);
+        } else if has_steps {
+            let _ = output::print(&steps::text(&self.steps));
         }
         error
     }

@@ -7,9 +7,9 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
-use axolotl_chain::ChainEndSummary;
+use axolotl_chain::{Chain, ChainEndSummary};
 use axolotl_client::output::{self, quoted};
-use axolotl_common::{Appointment, BlockRanges, Height, PublicKey};
+use axolotl_common::{Appointment, BlockRanges, Epoch, Height, PublicKey};
 use axolotl_files::{At, copy_text, create_private_dir, write_atomic};
 use axolotl_registry::signing::AuthorityKeyLocation;
 use axolotl_registry_core::features::history::types::AcceptedLoss;
@@ -41,8 +41,7 @@ const ADMIN_TOKEN_FILE: &str = "admin_token";
 pub(super) fn check_has_no_owners(end: &ChainEndSummary) -> anyhow::Result<()> {
     ensure!(
         end.chain_ownership.is_none(),
-        "the owners of this chain start their own validators, and approve a restart; write its files with --unpack DIR, and \
-         continue with docs/disasters.md"
+        "the owners of this chain start their own validators, and approve a restart; `axolotl restore --no-start` prints their steps"
     );
     Ok(())
 }
@@ -50,7 +49,9 @@ pub(super) fn check_has_no_owners(end: &ChainEndSummary) -> anyhow::Result<()> {
 /// Checks, before anything is stopped, that the chain can be restarted here and runs nowhere.
 pub(super) async fn check(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
     let survey = &restore.survey;
-    check_has_no_owners(&restore.plan.last_kept_block)?;
+    if !restore.validators_make_own_keys() {
+        check_has_no_owners(&restore.plan.last_kept_block)?;
+    }
 
     let running_validator = survey
         .disks
@@ -168,9 +169,25 @@ pub(super) async fn find_signer(
         "this authority key was replaced; name its successor with --authority-key and --appointment"
     );
     if let Some(backup) = &restore.survey.backup {
-        check_authority(&backup.spec, None, key.public(), appointment.as_ref())?;
+        let owners = restore.plan.last_kept_block.chain_ownership.as_ref();
+        check_authority(&backup.spec, owners, key.public(), appointment.as_ref())?;
     }
     Ok(RestartRecordSigner { key, appointment })
+}
+
+/// Works like [`find_signer`], but also checks the key if the genesis comes from a disk.
+pub(super) async fn checked_signer(
+    restore: &PlannedRestore<'_>,
+    inputs: &ChainInputs,
+) -> anyhow::Result<RestartRecordSigner> {
+    let signer = find_signer(restore).await?;
+    check_authority(
+        &inputs.spec,
+        restore.plan.last_kept_block.chain_ownership.as_ref(),
+        signer.key.public(),
+        signer.appointment.as_ref(),
+    )?;
+    Ok(signer)
 }
 
 /// Stages the new validators and their registry, and returns the history that they start without.
@@ -181,13 +198,7 @@ pub(super) async fn stage(
 ) -> anyhow::Result<DeferredHistory> {
     let end = &restore.plan.last_kept_block;
     let inputs = ChainInputs::of(restore)?;
-    let signer = find_signer(restore).await?;
-    check_authority(
-        &inputs.spec,
-        None,
-        signer.key.public(),
-        signer.appointment.as_ref(),
-    )?;
+    let signer = checked_signer(restore, &inputs).await?;
 
     let sources = ReadableHistorySources::of_restart(restore, inputs.state_source_dir.as_deref())?;
     let deferred = DeferredHistory::of_restart(restore, &sources);
@@ -218,9 +229,18 @@ pub(super) async fn stage(
         signer: &signer,
     };
     let signed = site.build(restore.ensure_chain_runs_nowhere_else()).await?;
+    carry_over_registry(restore, staging, signed.record.number)?;
+    Ok(deferred)
+}
 
-    // Carry the old registry's admin token over to the new registry, and also what operators have
-    // set in its database: issued tokens, barred keys and node counts, with the audit trail.
+/// Gives the staged registry of a restart into `epoch` the old one's admin token, and what operators
+/// have set in its database: issued tokens, barred keys and node counts, with the audit trail.
+pub(super) fn carry_over_registry(
+    restore: &PlannedRestore<'_>,
+    staging: &StagingDir,
+    epoch: Epoch,
+) -> anyhow::Result<()> {
+    let end = &restore.plan.last_kept_block;
     if let Some(old_registry) = &restore.survey.registry_dir {
         let token = old_registry.join(ADMIN_TOKEN_FILE);
         if token.exists() {
@@ -240,10 +260,10 @@ pub(super) async fn stage(
 
     let loss = AcceptedLoss {
         blocks: accepted_loss(restore),
-        last_included_restore_epoch: signed.record.number,
+        last_included_restore_epoch: epoch,
     };
     accept_loss(&staging.registry_dir(), loss)?;
-    Ok(deferred)
+    Ok(())
 }
 
 /// Returns the old blocks that the new registry accepts as lost. It reports any other block that no
@@ -276,22 +296,39 @@ fn accepted_loss(restore: &PlannedRestore<'_>) -> BlockRanges {
     ))
 }
 
+/// Assembles the chain in a new directory, with all of its blocks that survive.
+pub(super) fn assemble_with_history(
+    restore: &PlannedRestore<'_>,
+    inputs: &ChainInputs,
+    directory: &Path,
+) -> anyhow::Result<Chain> {
+    let sources = ReadableHistorySources::of_restart(restore, inputs.state_source_dir.as_deref())?;
+    let oldest = restore.history_sources.oldest_block();
+    inputs.assemble(restore, directory, &sources, oldest)
+}
+
+/// Writes the snapshot and the genesis, from which a new node is made, to a directory.
+pub(super) fn write_chain_files(
+    chain: &Chain,
+    inputs: &ChainInputs,
+    directory: &Path,
+) -> anyhow::Result<()> {
+    create_private_dir(directory)?;
+
+    let snapshot = directory.join(CHAIN);
+    let mut file = axolotl_files::create_private_file(&snapshot).at("create", &snapshot)?;
+    chain.snapshots().stream(&mut file, true)?;
+    file.sync_all().at("sync", &snapshot)?;
+    Ok(copy_text(&inputs.genesis_file, &directory.join(GENESIS))?)
+}
+
 /// Writes the snapshot, the genesis, the registry's backup and the settings to a new directory.
 /// From these files each owner can create its own validator, or an operator a registry.
 pub(super) fn unpack(restore: &PlannedRestore<'_>, directory: &Path) -> anyhow::Result<()> {
     let inputs = ChainInputs::of(restore)?;
     let files = restore.work_dir.join("unpacked");
-    create_private_dir(&files)?;
-
-    let sources = ReadableHistorySources::of_restart(restore, inputs.state_source_dir.as_deref())?;
-    let oldest = restore.history_sources.oldest_block();
-    let chain = inputs.assemble(restore, &restore.work_dir.join("chain"), &sources, oldest)?;
-
-    let snapshot = files.join(CHAIN);
-    let mut file = axolotl_files::create_private_file(&snapshot).at("create", &snapshot)?;
-    chain.snapshots().stream(&mut file, true)?;
-    file.sync_all().at("sync", &snapshot)?;
-    copy_text(&inputs.genesis_file, &files.join(GENESIS))?;
+    let chain = assemble_with_history(restore, &inputs, &restore.work_dir.join("chain"))?;
+    write_chain_files(&chain, &inputs, &files)?;
 
     if let Some(refusal) = restore.plan.restart_refusal {
         // This chain must not be restarted, so leave out the registry's backup, which has the key

@@ -3,12 +3,14 @@
 //! A lost registry is restored from the backup. A takeover or forced recovery is then requested
 //! from the registry, which checks the request as it does for `recover` and `take-over`.
 
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, path::Path, time::Duration};
 
 use anyhow::{Context, bail, ensure};
 use axolotl_client::registry::RegistryRefusal;
 use axolotl_common::{
-    Approval, Height,
+    Appointment, Approval, Hash, Height, PublicKey,
+    genesis::GenesisDocument,
+    owners::Ownership,
     registry_api::{RecoverRequest, RecoveryPhase, StatusResponse},
 };
 use axolotl_files::create_private_dir;
@@ -18,6 +20,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{
+    RestoreArgs,
+    backup::RegistryBackup,
     pipeline::PlannedRestore,
     plan::{RestoreProcedure, survivors},
     site,
@@ -26,7 +30,7 @@ use crate::{
     local::old_site,
     operate::post_command,
     registry::backup::{install, install_large_genesis},
-    snapshot::restart::{check_authority, read_json},
+    snapshot::restart::{check_authority_in, read_json},
     up::{
         StartupOptions,
         keys::{key_password, key_path, probe_authority_command},
@@ -44,57 +48,25 @@ const PERMANENT_REFUSALS: [&str; 2] = ["not_approved", "not_appointed"];
 /// Checks, before anything is stopped, that a lost registry can be restored and runs nowhere.
 pub(super) async fn check_registry(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
     let backup = restore.survey.backup.as_ref();
-    let (backup, registry_backup) = backup.zip(restore.survey.registry_backup()).context("the registry is lost; name a backup as SOURCE. With only the authority key, see `axolotl registry adopt`")?;
+    let (backup, registry_backup) = backup.zip(restore.survey.registry_backup()).context("the registry is lost; name a backup as SOURCE. With only the authority key, use --registry-only --authority-key FILE")?;
     let saved = &registry_backup.contents;
 
-    let has_offline_keys = backup.spec.authorities.offline_keys.is_some();
-    if has_offline_keys && let Some(key) = saved.store.authority {
-        // The offline keys must appoint the registry's key again, with a higher generation than that
-        // of any appointment in the chain or the backup.
-        let saved_generation = saved
-            .authority_appointment
-            .as_ref()
-            .map_or(0, |known| known.authority_generation);
-        let generation = restore
-            .plan
-            .last_kept_block
-            .authority_generation
-            .max(saved_generation)
-            + 1;
-        ensure!(
-            restore.args.authority_appointment_file.is_some(),
-            "a takeover needs an appointment by the offline keys. Their holders each run:\n  axolotl authority appoint {key} \
-             --generation {generation} --genesis genesis.json --key KEY --file appointment.json\nThen add --appointment appointment.json"
-        );
-    }
-    if let (Some(file), Some(key)) = (
-        &restore.args.authority_appointment_file,
-        saved.store.authority,
-    ) {
-        check_authority(
-            &backup.spec,
-            restore.plan.last_kept_block.chain_ownership.as_ref(),
+    let end = &restore.plan.last_kept_block;
+    if let Some(key) = saved.store.authority {
+        let saved_generation = Appointment::generation_of(saved.authority_appointment.as_deref());
+        check_appointment(
+            restore.args,
+            &backup.spec.genesis,
+            end.chain_ownership.as_ref(),
             key,
-            Some(&read_json(file)?),
-        )
-        .with_context(|| {
-            format!(
-                "--appointment {} lacks approvals, or names another key",
-                file.display()
-            )
-        })?;
+            end.authority_generation.max(saved_generation),
+        )?;
     }
 
     // Fail now if `AUTHORITY_COMMAND` is set and does not work.
     probe_authority_command(&restore.startup).await?;
 
-    for url in &restore.args.old_node_rpc_urls {
-        if let Some(sign) =
-            old_site::sign_of_life(restore.plan.last_kept_block.genesis_hash, url, true).await?
-        {
-            bail!("the old site is not off: {sign}");
-        }
-    }
+    ensure_named_nodes_are_off(restore.args, end.genesis_hash).await?;
 
     // If the site has a registry from an earlier restore, that registry may be writing to the
     // archive. A growing archive then does not show that the old site runs.
@@ -104,7 +76,52 @@ pub(super) async fn check_registry(restore: &PlannedRestore<'_>) -> anyhow::Resu
     }
 }
 
-/// Stages a registry's data directory from the registry's backup.
+/// Checks that `--appointment` lets the registry with `key` take over. Offline keys must appoint the
+/// key again, with a generation above `highest_generation`.
+pub(super) fn check_appointment(
+    args: &RestoreArgs,
+    genesis: &GenesisDocument,
+    owners: Option<&Ownership>,
+    key: PublicKey,
+    highest_generation: u64,
+) -> anyhow::Result<()> {
+    let Some(file) = &args.authority_appointment_file else {
+        let generation = highest_generation + 1;
+        let by_owners = if owners.is_some_and(|owners| owners.charter.is_some()) {
+            "The owners run the same as `axolotl owner appoint`. "
+        } else {
+            ""
+        };
+        ensure!(
+            genesis.axolotl().authorities().offline_keys.is_none(),
+            "a takeover needs an appointment by the offline keys. Their holders each run:\n  axolotl authority appoint {key} \
+             --generation {generation} --genesis genesis.json --key KEY --file appointment.json\n{by_owners}Then add --appointment appointment.json"
+        );
+        return Ok(());
+    };
+
+    check_authority_in(genesis, owners, key, Some(&read_json(file)?)).with_context(|| {
+        format!(
+            "--appointment {} lacks approvals, or names another key",
+            file.display()
+        )
+    })
+}
+
+/// Fails if a node answers at an `--old-node` address.
+pub(super) async fn ensure_named_nodes_are_off(
+    args: &RestoreArgs,
+    genesis: Hash,
+) -> anyhow::Result<()> {
+    for url in &args.old_node_rpc_urls {
+        if let Some(sign) = old_site::sign_of_life(genesis, url, true).await? {
+            bail!("the old site is not off: {sign}");
+        }
+    }
+    Ok(())
+}
+
+/// Stages the registry of the backup that is being restored.
 pub(super) fn stage_registry(
     restore: &PlannedRestore<'_>,
     staging: &StagingDir,
@@ -118,14 +135,30 @@ pub(super) fn stage_registry(
         .registry_backup
         .as_ref()
         .context("a snapshot has no registry")?;
-    let saved = &registry.contents;
+    let genesis_file = Some(backup.genesis_file.as_path());
+    stage_saved_registry(
+        restore.args,
+        &restore.startup,
+        staging,
+        registry,
+        genesis_file,
+    )
+}
 
+/// Stages a registry's data directory from the registry's backup.
+pub(super) fn stage_saved_registry(
+    args: &RestoreArgs,
+    startup: &StartupOptions,
+    staging: &StagingDir,
+    registry: &RegistryBackup,
+    genesis_file: Option<&Path>,
+) -> anyhow::Result<()> {
+    let saved = &registry.contents;
     let directory = staging.registry_dir();
     staging.remove()?;
     create_private_dir(&directory)?;
 
-    let named_appointment = restore
-        .args
+    let named_appointment = args
         .authority_appointment_file
         .as_deref()
         .map(read_json)
@@ -137,10 +170,12 @@ pub(super) fn stage_registry(
         settings: None,
     };
 
-    install_large_genesis(&directory, &backup.genesis_file)?;
+    if let Some(genesis_file) = genesis_file {
+        install_large_genesis(&directory, genesis_file)?;
+    }
 
-    let key_file = key_path(&restore.startup, staging)?;
-    let password = key_password(&restore.startup)?;
+    let key_file = key_path(startup, staging)?;
+    let password = key_password(startup)?;
     install(
         &directory,
         &key_file,
@@ -148,6 +183,12 @@ pub(super) fn stage_registry(
         password.as_deref().map(String::as_str),
         &contents,
     )
+}
+
+/// Returns whether a registry neither awaits its takeover, nor is refused by the nodes.
+pub(super) fn is_obeyed(status: &StatusResponse) -> bool {
+    let mut warnings = status.warnings.iter();
+    !needs_take_over(status) && !warnings.any(|warning| warning.code == "refused")
 }
 
 /// A takeover or forced recovery that the operator has consented to. The registry waits
@@ -162,6 +203,15 @@ pub(super) struct RecoveryDecision {
 }
 
 impl RecoveryDecision {
+    /// Returns the takeover of validators that run on other machines.
+    pub(super) fn take_over() -> Self {
+        Self {
+            accepts_block_loss: false,
+            offline_key_approvals: Vec::new(),
+            survivors: Vec::new(),
+        }
+    }
+
     /// Returns the decision that the plan needs, if it needs one.
     pub(super) fn of(restore: &PlannedRestore<'_>) -> anyhow::Result<Option<Self>> {
         let approvals = match restore.args.loss_approvals_file.as_deref() {

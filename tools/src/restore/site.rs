@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use axolotl_client::registry::RegistryClient;
+use anyhow::ensure;
+use axolotl_client::{output, registry::RegistryClient};
 use axolotl_settings::SettingSources;
 
 use crate::{
     local::{
-        LocalChain,
+        LocalChain, SiteArgs,
         home::{ChainHome, HomeLock},
         members::{self, ProcessRole},
     },
@@ -119,6 +120,27 @@ impl LockedSite {
         Ok(())
     }
 
+    /// Finishes the move of staged data into the site, if an earlier run was interrupted during it.
+    pub(super) fn finish_publishing(
+        &self,
+        staging: &StagingDir,
+        startup: &StartupOptions,
+        sources: &SettingSources,
+        is_read_only: bool,
+    ) -> anyhow::Result<()> {
+        if !staging.is_ready() {
+            return Ok(());
+        }
+
+        ensure!(
+            !is_read_only,
+            "an interrupted restore is moving its data into place; `{}` finishes it",
+            startup.command("restore")
+        );
+        output::note("Finishing an interrupted restore …");
+        self.publish(staging, startup, sources)
+    }
+
     /// Replaces the site's data by the staged data, which must be marked as ready. Keeps the old
     /// data, and removes the staging directory.
     pub(super) fn publish(
@@ -140,13 +162,18 @@ pub(super) fn registry_client(
     startup: &StartupOptions,
     sources: &SettingSources,
 ) -> Option<RegistryClient> {
-    let chain = if startup.site.docker {
+    running_chain(&startup.site, sources)?
+        .operator_client()
+        .ok()
+}
+
+/// Returns the site's chain, if its containers exist or its registry's process runs.
+pub(super) fn running_chain(site: &SiteArgs, sources: &SettingSources) -> Option<LocalChain> {
+    if site.docker {
         let network = crate::local::docker::network(sources);
-        LocalChain::containers(Some(&network)).ok()?.pop()?
-    } else {
-        let home = startup.site.home().ok()?;
-        let registry = members::find(&home, ProcessRole::Registry)?;
-        LocalChain::in_data_dir(&registry.data_dir_or_home)
-    };
-    chain.operator_client().ok()
+        return LocalChain::containers(Some(&network)).ok()?.pop();
+    }
+
+    let registry = members::find(&site.home().ok()?, ProcessRole::Registry)?;
+    Some(LocalChain::in_data_dir(&registry.data_dir_or_home))
 }

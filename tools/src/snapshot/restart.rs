@@ -19,6 +19,7 @@ use axolotl_client::{
 use axolotl_common::PublicKey;
 use axolotl_common::{
     Appointment, Epoch, Hash, Height, Member, SignedRecord,
+    genesis::GenesisDocument,
     membership::{MAX_EPOCH_STEP, RecordKind, check_members},
     owners::{
         Endorsement, OwnedSeat, Ownership, SeatEntitlement, check_succession, complete_charter,
@@ -171,6 +172,16 @@ pub(crate) fn read_endorsement_request(file: &Path) -> anyhow::Result<Endorsemen
         .context("expected a file that `axolotl owner endorse --out` or `revoke --out` wrote")
 }
 
+/// Reads a file that `owner endorse` wrote.
+pub(crate) fn read_endorsement(file: &Path) -> anyhow::Result<Endorsement> {
+    match read_endorsement_request(file)? {
+        EndorsementRequest::Endorse(endorsement) => Ok(endorsement),
+        EndorsementRequest::Revoke(_) => {
+            bail!("{}: a revocation, not an endorsement", file.display())
+        }
+    }
+}
+
 /// Opens the chain of a stopped node for reading.
 pub(crate) fn read_chain(path: &Path, password: &KeyPasswordArgs) -> anyhow::Result<Chain> {
     let (dir, chain) = open(path, password)?;
@@ -197,9 +208,18 @@ pub(crate) fn check_authority(
     key: PublicKey,
     appointment: Option<&Appointment>,
 ) -> anyhow::Result<()> {
-    let authority = spec
-        .authorities
-        .appointed_authority(&spec.chain, owners, appointment);
+    check_authority_in(&spec.genesis, owners, key, appointment)
+}
+
+/// Works like [`check_authority`] where only the genesis document is at hand.
+pub(crate) fn check_authority_in(
+    genesis: &GenesisDocument,
+    owners: Option<&Ownership>,
+    key: PublicKey,
+    appointment: Option<&Appointment>,
+) -> anyhow::Result<()> {
+    let authorities = genesis.axolotl().authorities();
+    let authority = authorities.appointed_authority(&genesis.chain(), owners, appointment);
     ensure!(
         authority.is_some_and(|authority| authority.key == key),
         "{key} is not the authority key of this chain; name that key, or its appointment with --appointment"
@@ -335,18 +355,12 @@ async fn sign(args: &SignArgs) -> anyhow::Result<()> {
         )),
     };
 
-    let read_endorsement = |file: &PathBuf| match read_endorsement_request(file)? {
-        EndorsementRequest::Endorse(endorsement) => Ok(endorsement),
-        EndorsementRequest::Revoke(_) => {
-            bail!("{}: a revocation, not an endorsement", file.display())
-        }
-    };
     let restart = RestartChoices {
         new_validators: args.new_validators.clone(),
         endorsements: args
             .owner_endorsement_files
             .iter()
-            .map(read_endorsement)
+            .map(|file| read_endorsement(file))
             .collect::<anyhow::Result<_>>()?,
         new_epoch: args.new_epoch,
         appointment: args

@@ -68,6 +68,16 @@ impl StagingDir {
         format!("rm -r {}", quoted(&self.0.to_string_lossy()))
     }
 
+    /// Fails if a signed restart is staged, which another kind of restore would delete.
+    pub(crate) fn check_no_restart(&self) -> anyhow::Result<()> {
+        ensure!(
+            !self.record_path().exists(),
+            "there is an unfinished restart. Repeat the command that began it, or discard it with `{}`",
+            self.discard_command()
+        );
+        Ok(())
+    }
+
     pub(crate) fn remove(&self) -> anyhow::Result<()> {
         if self.0.exists() {
             fs::remove_dir_all(&self.0).at("remove", &self.0)?;

@@ -52,7 +52,7 @@ pub(crate) struct StartupOptions {
     pub(super) is_detached: bool,
     pub(super) is_silent: bool,
     pub(crate) gateway_port: u16,
-    pub(super) registry_port: u16,
+    pub(crate) registry_port: u16,
     pub(super) startup_timeout: Duration,
     pub(super) liveness_timeout: Duration,
     pub(super) output: OutputArgs,

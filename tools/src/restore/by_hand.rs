@@ -1,0 +1,88 @@
+//! The steps that start a restored site whose services run on several machines.
+
+use std::path::PathBuf;
+
+use axolotl_common::NodeId;
+use axolotl_settings::{Role, SettingSources};
+
+use super::steps::{ManualStep, remote_word, word};
+use crate::local::home::{ChainHome, RESTORED};
+
+/// The port at which the manual has nodes reach the registry.
+const USUAL_TLS_PORT: &str = "9443";
+
+/// Returns the file with the restored settings.
+fn settings_file(home: &ChainHome) -> PathBuf {
+    home.join(RESTORED).join("axolotl.toml")
+}
+
+/// Returns the step that starts the home's registry. Listeners are not among the restored settings,
+/// so the command names the port: that of `sources`, or else `former_tls_port`.
+pub(super) fn start_registry(
+    home: &ChainHome,
+    sources: &SettingSources,
+    former_tls_port: Option<&str>,
+) -> ManualStep {
+    let configured = sources.get(Role::Registry, "TLS_PORT");
+    let configured = configured.as_ref().map(|port| port.text.as_str());
+    let port = configured.or(former_tls_port).unwrap_or(USUAL_TLS_PORT);
+
+    let settings = word(&settings_file(home));
+    ManualStep {
+        instruction: format!(
+            "On this machine, check that {settings} has the chain's tokens and backup, and start the registry at the address \
+             and ports that the nodes know"
+        ),
+        commands: vec![format!(
+            "TLS_PORT={} RUNTIME=none axolotl registry serve --data-dir {} --config {settings}",
+            port.trim(),
+            word(&home.join("registry"))
+        )],
+    }
+}
+
+/// Returns the step that starts a new validator, once the commands in `preparation` have put its
+/// data in place. On a chain with owners a node has no join token, and only needs the registry's CA.
+pub(super) fn start_validator(
+    home: &ChainHome,
+    label: &NodeId,
+    has_owners: bool,
+    preparation: Vec<String>,
+) -> ManualStep {
+    let (setting, file) = if has_owners {
+        ("CA_FILE", "ca.pem")
+    } else {
+        ("JOIN_TOKEN_FILE", "join_token")
+    };
+
+    // Fetch this file first. It exists only once the registry runs, and until then the step must
+    // fail without a trace, so that it can be repeated.
+    let source = remote_word(&home.join("registry").join(file));
+    let mut commands = vec![format!("scp -p {source} .")];
+    commands.extend(preparation);
+    commands.push(format!("NODE_ID={label} {setting}={file} axolotl node"));
+    ManualStep {
+        instruction: format!(
+            "On the machine of {label}, export the node's other settings, and start it"
+        ),
+        commands,
+    }
+}
+
+/// Returns the steps that start a site whose new validators were made in the home.
+pub(super) fn start_site(home: &ChainHome, sources: &SettingSources) -> Vec<ManualStep> {
+    let mut steps = vec![start_registry(home, sources, None)];
+    for label in home.nodes_with_chain() {
+        // `mkdir` fails on an old data directory, into which `scp` would mix the new one.
+        let data = remote_word(&home.join(&format!("nodes/{label}/data")));
+        let copy = vec!["mkdir -m 700 data".to_owned(), format!("scp -rp {data} .")];
+        steps.push(start_validator(home, &label, false, copy));
+    }
+
+    steps.push(ManualStep {
+        instruction: "On this machine, once every validator has its data, delete the copies: two nodes with one key would double-sign"
+            .to_owned(),
+        commands: vec![format!("rm -r {}", word(&home.join("nodes")))],
+    });
+    steps
+}
