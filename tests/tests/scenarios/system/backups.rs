@@ -2,6 +2,7 @@
 
 mod disowning;
 mod only_node;
+mod schedules;
 pub(super) mod shell;
 pub(super) mod single;
 
