@@ -14,6 +14,7 @@ mod history;
 pub(crate) mod inspect;
 mod key;
 mod known;
+mod old_history;
 mod packing;
 mod registry_part;
 mod repair;

@@ -211,6 +211,38 @@ pub struct ArchiverReport {
         skip_serializing_if = "Option::is_none"
     )]
     pub timeline_too_active_to_disown: Option<Epoch>,
+    /// Present while `archive` lacks blocks of the chain that this one continues, unless they are
+    /// given up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_history_gap: Option<OldHistoryGap>,
+}
+
+/// What an archive lacks of the chain that this one continues.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct OldHistoryGap {
+    /// The number of old blocks that are not stored.
+    pub missing_blocks: u64,
+    /// Why they cannot be stored, for people. Absent while they are being stored.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "crate::text::read_option"
+    )]
+    pub cause: Option<String>,
+}
+
+impl OldHistoryGap {
+    /// What an operator does about a gap that stays.
+    pub const ADVICE: &str = "Run `axolotl backup` on this archive once, with the variable HISTORY_URL set to a copy, a gateway or \
+                              the old node. To do without those blocks, add `old-history` to WITHOUT for the registry, or for the command";
+
+    /// Returns the gap while this many blocks are still being stored, unless there are none.
+    pub fn in_progress(missing_blocks: u64) -> Option<Self> {
+        (missing_blocks > 0).then_some(Self {
+            missing_blocks,
+            cause: None,
+        })
+    }
 }
 
 /// An archive to which this chain has been backed up successfully, in `GET /backup/archives`.

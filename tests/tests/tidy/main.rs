@@ -301,6 +301,7 @@ const PACKAGES: [(&str, &[&str]); 48] = [
             "common",
             "files",
             "ledger",
+            "old-chain",
             "service",
         ],
     ),

@@ -1,9 +1,10 @@
 //! `axolotl backup --follow`: the archiver (decision 57).
 //!
-//! Each of six jobs has its own thread, so that none waits for another: archiving new blocks,
-//! taking bases (snapshots) and repairing damage, packing old blocks, scrubbing, reporting to the
-//! registry, and serving blocks that the nodes lack. The archiver keeps nothing on disk: after a
-//! restart, the archive shows where to continue.
+//! Each of seven jobs has its own thread, so that none waits for another: archiving new blocks,
+//! taking bases (snapshots) and repairing damage, packing old blocks, storing the history of the
+//! chain that this one continues, scrubbing, reporting to the registry, and serving blocks that the
+//! nodes lack. The archiver keeps nothing on disk: after a restart, the archive shows where to
+//! continue.
 
 use std::{
     sync::Arc,
@@ -18,7 +19,9 @@ use axolotl_chain::{BlockFeedFrame, TimelineAncestry};
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::{
     BlockRanges, Hash, Height, NodeId, error_chain,
-    registry_api::{ArchivedBlock, ArchiverReport, ArchiverReportResponse, BackupArchiveIdentity},
+    registry_api::{
+        ArchivedBlock, ArchiverReport, ArchiverReportResponse, BackupArchiveIdentity, OldHistoryGap,
+    },
 };
 use backon::{BackoffBuilder, ExponentialBuilder};
 use serde_json::json;
@@ -31,7 +34,7 @@ use tokio::{
 use super::{
     BackupJob, RETRY_INTERVAL,
     history::MissingBlocksRestorer,
-    packing, repair, scrub,
+    old_history, packing, repair, scrub,
     session::{ArchiveSession, TimelineDisowned},
     single::run_detached,
     source,
@@ -70,6 +73,11 @@ const STREAM_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
 const BASE_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
     .with_min_delay(SEGMENT_INTERVAL.saturating_mul(2))
     .with_max_delay(RETRY_INTERVAL)
+    .without_max_times();
+/// The pauses after consecutive failures to store the old history. A gateway may still be starting.
+const OLD_HISTORY_BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(SEGMENT_INTERVAL)
+    .with_max_delay(Duration::from_mins(1))
     .without_max_times();
 
 /// An archive from which the chain can be restored, given the registry's backup.
@@ -111,6 +119,18 @@ struct ArchiverState {
     blocks_of_lost_packs: BlockRanges,
     /// Why no packs are written.
     packing_failure: Option<String>,
+    /// What the archive with this fingerprint lacks of the old history.
+    old_history_gap: Option<(Hash, Option<OldHistoryGap>)>,
+}
+
+impl ArchiverState {
+    /// Returns what an archive lacks of the old history, which is all of it until that is listed.
+    fn old_history_gap(&self, session: &ArchiveSession) -> Option<OldHistoryGap> {
+        match &self.old_history_gap {
+            Some((archive, gap)) if *archive == session.archive.fingerprint() => gap.clone(),
+            _ => OldHistoryGap::in_progress(session.spec.origin().height().0),
+        }
+    }
 }
 
 struct Archiver {
@@ -128,7 +148,8 @@ pub(super) async fn run(job: Arc<BackupJob>) -> anyhow::Result<()> {
         job,
         state: watch::Sender::default(),
     });
-    let [blocks, bases, packs, scrubs, reports, history] = [(); 6].map(|()| Arc::clone(&archiver));
+    let [blocks, bases, packs, scrubs, reports, history, old] =
+        [(); 7].map(|()| Arc::clone(&archiver));
     tokio::select! {
         ended = run_detached(move || Handle::current().block_on(blocks.keep_blocks())) => ended,
         ended = run_detached(move || Handle::current().block_on(bases.keep_bases())) => ended,
@@ -136,6 +157,7 @@ pub(super) async fn run(job: Arc<BackupJob>) -> anyhow::Result<()> {
         ended = run_detached(move || Handle::current().block_on(scrubs.keep_scrubbing())) => ended,
         ended = run_detached(move || Handle::current().block_on(reports.keep_reporting())) => ended,
         ended = run_detached(move || Handle::current().block_on(history.keep_restoring())) => ended,
+        ended = run_detached(move || Handle::current().block_on(old.keep_old_history())) => ended,
     }
 }
 
@@ -574,6 +596,42 @@ impl Archiver {
         }
     }
 
+    /// Stores the old history, and looks for lost parts of it after each pass of the scrub, for ever.
+    async fn keep_old_history(&self) -> anyhow::Result<()> {
+        let mut states = self.state.subscribe();
+        let mut backoff = OLD_HISTORY_BACKOFF.build();
+        loop {
+            // The registry's backup has the settings that name the sources.
+            let state = states
+                .wait_for(|state| {
+                    state.restorable_archive.is_some() && state.has_tried_registry_backup
+                })
+                .await?
+                .clone();
+            let restorable = state.restorable_archive.as_ref().expect("it was awaited");
+            let session = &restorable.session;
+
+            let publish = |gap| {
+                let known = Some((session.archive.fingerprint(), gap));
+                self.state
+                    .send_modify(|state| state.old_history_gap = known);
+            };
+            let known_gap = state.old_history_gap(session);
+            if !old_history::store_and_publish(&self.job, session, known_gap.as_ref(), &publish) {
+                sleep(backoff.next().unwrap_or(RETRY_INTERVAL)).await;
+                continue;
+            }
+
+            backoff = OLD_HISTORY_BACKOFF.build();
+            let passes = state.finished_scrub_passes;
+            drop(
+                states
+                    .wait_for(|now| now.finished_scrub_passes != passes)
+                    .await?,
+            );
+        }
+    }
+
     /// Copies older blocks and their receipts into packs, for ever.
     async fn keep_packing(&self) -> anyhow::Result<()> {
         let mut cached_listing = None;
@@ -788,7 +846,8 @@ impl Archiver {
             let mut repair_needs_base = false;
             if Instant::now() >= next_repair_at {
                 let started = Instant::now();
-                repair_needs_base = Box::pin(repair::repair_pending(&session, &line, &base)).await;
+                repair_needs_base =
+                    Box::pin(repair::repair_pending(&self.job, &session, &line, &base)).await;
                 // Pause in proportion to the work, so that failing repairs do not load the nodes.
                 next_repair_at = Instant::now() + RETRY_INTERVAL.min(20 * started.elapsed());
             }
@@ -865,7 +924,10 @@ impl Archiver {
                 }
             });
 
-            let restorable = state.restorable_archive;
+            let restorable = state.restorable_archive.take();
+            let old_history_gap = restorable
+                .as_ref()
+                .and_then(|restorable| state.old_history_gap(&restorable.session));
             let is_all_lost =
                 state.is_nothing_restorable && state.block_archiving_failure.is_some();
             let mut progress = ArchiverReport {
@@ -875,6 +937,7 @@ impl Archiver {
                     .block_archiving_failure
                     .or(report_failure.take())
                     .or(state.packing_failure),
+                old_history_gap,
                 ..Default::default()
             };
             if let Some(RestorableArchive {

@@ -5,6 +5,7 @@ mod singles;
 use std::{
     path::{Path, PathBuf},
     process::ExitCode,
+    sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -16,6 +17,7 @@ use axolotl_client::{
     table,
 };
 use axolotl_common::{BlockRanges, Epoch, Height, registry_backup};
+use axolotl_ledger::ChainSpec;
 use axolotl_registry::backup::Contents;
 use axolotl_service::{backup_url::BackupUrl, password::Password};
 use axolotl_settings::{Role, SettingSources};
@@ -26,7 +28,9 @@ use serde_json::json;
 
 use self::singles::SinglesReport;
 use super::{
-    VerifiedBackupReport, read_password, restartable,
+    VerifiedBackupReport,
+    old_history::report::OldHistoryReport,
+    read_password, restartable,
     single::{GENESIS, MANIFEST},
     stored::{
         AccessArgs, ListedArchive, explain_unrestorable_block, lost_packs_advice, plain_directory,
@@ -336,7 +340,8 @@ impl TimelineReport {
 }
 
 /// Reads every object that some timeline needs. Those that fail move to `listed.lost_objects`.
-fn read_all(listed: &mut ListedArchive, url: &BackupUrl) -> anyhow::Result<()> {
+/// Returns the chain's specification.
+fn read_all(listed: &mut ListedArchive, url: &BackupUrl) -> anyhow::Result<Arc<ChainSpec>> {
     let scratch = tempfile::tempdir().context("creating a directory in TMPDIR")?;
     let spec = listed
         .write_genesis(&scratch.path().join(GENESIS))
@@ -352,7 +357,7 @@ fn read_all(listed: &mut ListedArchive, url: &BackupUrl) -> anyhow::Result<()> {
             .verify(&spec, |verifier| verifier.verify_all(&newest.timelines))
             .with_context(|| url.to_string())?;
     }
-    Ok(())
+    Ok(spec)
 }
 
 /// Checks that the registry's backup is there, and that the password opens it. Returns its
@@ -426,9 +431,9 @@ fn inspect_archive(
         return show_singles(args, url, depth, &singles);
     }
 
-    if depth == InspectionDepth::Contents {
-        read_all(&mut listed, url)?;
-    }
+    let spec = (depth == InspectionDepth::Contents)
+        .then(|| read_all(&mut listed, url))
+        .transpose()?;
 
     let mut faults = Vec::new();
     let registry = check_registry(&listed, password)
@@ -446,11 +451,23 @@ fn inspect_archive(
     faults.extend(faults_of_timelines(&listed, &timelines));
     faults.extend(singles.faults());
 
+    // `list` only warns, because scripts use it to learn whether the chain itself can be restored.
+    let old_history =
+        OldHistoryReport::of(&listed.archive, spec.as_deref(), registry.as_ref(), sources)
+            .with_context(|| url.to_string())?;
+    for fault in old_history.iter().flat_map(OldHistoryReport::faults) {
+        match depth {
+            InspectionDepth::Contents => faults.push(fault),
+            InspectionDepth::Names => output::note(&format!("warning: {fault}")),
+        }
+    }
+
     if args.output.json {
         output::print_json(&json!({
             "genesis_hash": listed.archive.genesis(),
             "verified": depth == InspectionDepth::Contents,
             "timelines": timelines,
+            "old_history": old_history,
             "backups": singles,
             "faults": faults,
         }))?;
@@ -467,6 +484,9 @@ fn inspect_archive(
             &rows,
             false,
         ))?;
+        if let Some(old_history) = &old_history {
+            output::print(&format!("\n{old_history}\n"))?;
+        }
         if !singles.is_empty() {
             output::print(&format!("\n{}", singles.table()))?;
         }

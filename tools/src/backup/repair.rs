@@ -11,7 +11,7 @@ use axolotl_client::output;
 use axolotl_common::{NodeId, error_chain};
 
 use super::{
-    packing,
+    BackupJob, old_history, packing,
     scrub::{PendingRepair, ScrubThrottle},
     session::ArchiveSession,
     source,
@@ -29,6 +29,7 @@ struct RepairNeedsPacks;
 
 /// Tries every pending repair. Returns whether any of them needs a base newer than `newest`.
 pub(super) async fn repair_pending(
+    job: &BackupJob,
     session: &ArchiveSession,
     line: &TimelineAncestry,
     newest: &Base,
@@ -37,6 +38,7 @@ pub(super) async fn repair_pending(
     let read = |bytes| pace.read(bytes);
     let scrub = session.scrub(line, &read);
     let repair = ArchiveRepairer {
+        job,
         session,
         scrub,
         newest_base: newest,
@@ -72,6 +74,7 @@ fn record_failure(session: &ArchiveSession, damage: &ArchiveDamage, error: &anyh
 }
 
 struct ArchiveRepairer<'a> {
+    job: &'a BackupJob,
     session: &'a ArchiveSession,
     scrub: ArchiveScrubber<'a>,
     newest_base: &'a Base,
@@ -162,6 +165,7 @@ impl ArchiveRepairer<'_> {
             ArchiveDamage::Pack(pack) => {
                 packing::rewrite(session, self.scrub.ancestry, *pack).await?;
             }
+            ArchiveDamage::OldHistory(part) => old_history::rewrite(self.job, session, part)?,
             ArchiveDamage::Genesis => session.save_genesis().await?,
             ArchiveDamage::Registry => {
                 session.save_registry(self.scrub.ancestry.current()).await?;

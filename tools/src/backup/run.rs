@@ -17,7 +17,7 @@ use axolotl_userfile::time::{format_rfc3339_seconds, parse_rfc3339};
 use tokio::{runtime::Handle, time::sleep};
 
 use super::{
-    BackupJob, RETRY_INTERVAL, VerifiedBackupReport, packing,
+    BackupJob, RETRY_INTERVAL, VerifiedBackupReport, old_history, packing,
     session::{ArchiveSession, LaterTimeline, NewlyStoredBase, TimelineDisowned},
     single::{Manifest, run_detached},
     singles, source,
@@ -132,6 +132,8 @@ pub(super) async fn store(job: &BackupJob) -> anyhow::Result<VerifiedBackupRepor
         "the backup is stored, but {}",
         lost_packs_advice(&lost)
     );
+    old_history::store(job, &session)
+        .context("the new chain is stored, but not its old history")?;
 
     let oldest_block = catalog.oldest_block(line, height).unwrap_or(height);
     if !session.spec.origin().is_history_complete(oldest_block) {

@@ -83,6 +83,8 @@ struct ScrubState {
     last_verified_base_id: Option<String>,
     /// The block at which the next pass continues with the packs.
     next_pack_to_scrub: Option<Height>,
+    /// The same for the old history.
+    next_old_block_to_scrub: Option<Height>,
 }
 
 impl ScrubFindings {
@@ -231,6 +233,14 @@ pub(super) fn pass(session: &ArchiveSession, line: &TimelineAncestry, end: Heigh
         let from = next_pack.unwrap_or(Height(now % end.0.max(1)));
         let next = scrub.packs(from, &mut |finding| _ = findings.add(finding))?;
         findings.0.lock().next_pack_to_scrub = Some(next.unwrap_or_default());
+
+        let origin = session.spec.origin().height();
+        if origin > Height(0) {
+            let next_old_block = findings.0.lock().next_old_block_to_scrub;
+            let from = next_old_block.unwrap_or(Height(now % origin.0));
+            let next = scrub.old_history(from, &mut |finding| _ = findings.add(finding))?;
+            findings.0.lock().next_old_block_to_scrub = Some(next.unwrap_or_default());
+        }
         Ok(())
     });
     if let Err(error) = &outcome {

@@ -276,12 +276,12 @@ async fn an_unreadable_archived_genesis_or_registry_backup_is_repaired_once_foun
         fs::remove_file(&path).unwrap();
         std::os::unix::fs::symlink(&path, &path).unwrap();
         scrub::pass(&session, &line, base.height());
-        assert!(!repair::repair_pending(&session, &line, &base).await);
+        assert!(!repair::repair_pending(&site.job(None), &session, &line, &base).await);
         assert_eq!(pending(&session), [ArchiveDamage::Unreadable(part.into())]);
 
         fs::remove_file(&path).unwrap();
         fs::write(&path, "rotten").unwrap();
-        assert!(!repair::repair_pending(&session, &line, &base).await);
+        assert!(!repair::repair_pending(&site.job(None), &session, &line, &base).await);
         scrub::pass(&session, &line, base.height());
         assert_eq!((pending(&session), lost_from(&session)), (vec![], None));
     }
@@ -294,21 +294,21 @@ async fn a_damaged_snapshot_is_deleted_only_after_its_replacement_is_read_back_i
     let path = |base: &Base| site.directory().join(base.name());
     fs::write(path(&first), "rotten").unwrap();
     scrub::pass(&session, &line, first.height());
-    assert!(repair::repair_pending(&session, &line, &first).await);
+    assert!(repair::repair_pending(&site.job(None), &session, &line, &first).await);
 
     let second = session.take_base().await.unwrap().base;
     fs::write(path(&second), "rotten").unwrap();
-    repair::repair_pending(&session, &line, &second).await;
+    repair::repair_pending(&site.job(None), &session, &line, &second).await;
     assert_eq!(lost_from(&session), Some(Height(0)));
     assert!(path(&first).exists());
-    assert!(repair::repair_pending(&session, &line, &second).await);
+    assert!(repair::repair_pending(&site.job(None), &session, &line, &second).await);
 
     // It counts as newer than the findings, although the clock was set back.
     let third = Base {
         started_at_unix_secs: 1,
         ..session.take_base().await.unwrap().base
     };
-    assert!(!repair::repair_pending(&session, &line, &third).await);
+    assert!(!repair::repair_pending(&site.job(None), &session, &line, &third).await);
     assert!(pending(&session).is_empty());
     let exists = [&first, &second, &third].map(|base| path(base).exists());
     assert_eq!(exists, [false, false, true]);
@@ -327,7 +327,7 @@ async fn archive_gap_filling_and_retention_work_for_a_chain_whose_first_block_is
     site.reply("/nodes/node1/blocks", whole(frames));
     scrub::pass(&session, &line, end);
     assert_eq!(lost_from(&session), Some(first.height().next()));
-    assert!(!repair::repair_pending(&session, &line, &first).await);
+    assert!(!repair::repair_pending(&site.job(None), &session, &line, &first).await);
     let catalog = session.archive.recent_catalog(&line).unwrap();
     assert_eq!(catalog.restorable_ranges(&line), [first.height()..=end]);
 

@@ -35,6 +35,8 @@ export const codes = {
   no_backup: "chuỗi chưa có bản sao lưu; hãy đặt BACKUP_URL hoặc chạy axolotl backup, hoặc thêm backup vào WITHOUT",
   backup_overdue: "không có bản sao lưu nào đủ mới; hãy chạy axolotl backup và kiểm tra lịch sao lưu", backup_failed: "lần sao lưu gần nhất thất bại: {cause}",
   backup_lagging: "sao lưu liên tục chưa theo kịp chuỗi hoặc đang gặp lỗi (trễ {lag_seconds} giây); hãy chạy axolotl status để xem nguyên nhân",
+  backup_storing_old_history: "sao lưu liên tục còn thiếu {missing_blocks} khối của chuỗi cũ; hãy giữ bản sao của chúng hoặc nút cũ",
+  backup_lacks_old_history: "sao lưu liên tục thiếu {missing_blocks} khối của chuỗi cũ: {cause}. Hãy sửa HISTORY_URL, hoặc thêm old-history vào WITHOUT",
   signer_limited: "bộ ký từ chối thông điệp dài, nên có thể không ký được lần phục hồi; hãy chạy axolotl params set short-signatures=on",
   release_differs: "các nút không chạy bản phát hành đã khai báo; hãy chạy axolotl status để xem nguyên nhân",
   release_too_old: "bản phát hành quá cũ; hãy nâng cấp nút lên 0.7 trở lên, hoặc thay nút",

@@ -46,6 +46,8 @@ impl WarningSources<'_> {
         all.extend(self.history_warnings());
         all.extend(self.backup_warnings());
         all.extend(self.archive_lag_warning());
+        let old_history = self.cluster.archive_lag.old_history_warning();
+        all.extend(old_history.iter().map(Notice::from));
         all.extend(self.protection_warnings());
         all
     }

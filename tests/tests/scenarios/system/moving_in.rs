@@ -1,5 +1,6 @@
 //! A chain moves in with its heights and its history. The old chain is one of ours, and goes on making empty blocks.
 
+mod archiving;
 mod completeness;
 mod dao;
 mod lost_machine;

@@ -51,7 +51,7 @@ impl Site {
     }
 
     /// Returns a job that keeps one base.
-    fn job(&self, password: Option<&str>) -> Arc<BackupJob> {
+    pub(super) fn job(&self, password: Option<&str>) -> Arc<BackupJob> {
         let mut args = Line::parse_from(["backup", "backups"]).args;
         args.options = take_args(1);
         args.backup_credentials = AccessArgs::default();

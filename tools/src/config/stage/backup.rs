@@ -20,7 +20,16 @@ use axolotl_service::backup_url::BackupUrl;
 use crate::local::IMAGE_USER;
 
 /// The top-level entries of an archive. Other files in its directory keep their permissions.
-const ARCHIVE_ENTRIES: [&str; 5] = ["key.age", "genesis.age", "bases", "blocks", "registry"];
+const ARCHIVE_ENTRIES: [&str; 8] = [
+    "key.age",
+    "genesis.age",
+    "bases",
+    "blocks",
+    "disowned",
+    "old-history",
+    "packs",
+    "registry",
+];
 
 /// Refuses a URL to which the registry's container could never write a backup. `mounted` is the
 /// host's directory that Compose mounts.

@@ -64,8 +64,14 @@ def is_archived(status: Json, height: Any) -> bool:
     return (archive.get("height") or 0) >= max(int(height), 1) and not archive.get("failure")
 
 
+def old_blocks_to_store(status: Json) -> int:
+    return sum(int(one["data"]["missing_blocks"]) for one in status.get("warnings", []) if one["code"] == "backup_storing_old_history")
+
+
 def has_history(status: Json, _: Any) -> bool:
-    """The archive holds every block that a healthy node does."""
+    """The archive holds every block that a healthy node does, and is not still storing the old history."""
+    if old_blocks_to_store(status):
+        return False
     held = [node.get("oldest_block", 0) for node in status["nodes"].values() if node["is_healthy"]]
     oldest = max(min(held, default=0), status.get("origin", 0) + 1)
     return is_archived(status, 1) and bool(status["archive"].get("oldest_block", 0) <= oldest)
@@ -80,7 +86,7 @@ def has_old_blocks(status: Json, _: Any) -> bool:
 def oldest_blocks(status: Json) -> int:
     """A number that falls while nodes or the archive get old blocks."""
     holders = [*status.get("nodes", {}).values(), status.get("archive") or {}]
-    return sum(int(holder.get("oldest_block") or 0) for holder in holders)
+    return sum(int(holder.get("oldest_block") or 0) for holder in holders) + old_blocks_to_store(status)
 
 
 # Conditions on the status, each with its `subject`.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axolotl_common::{
     Epoch, Hash, Height,
-    registry_api::{ArchiveStatus, ArchiverReport, VerifiedArchiveBlock},
+    registry_api::{ArchiveStatus, ArchiverReport, OldHistoryGap, VerifiedArchiveBlock},
 };
 
 use super::BackupWarning;
@@ -28,6 +28,8 @@ pub(crate) struct ArchiveLag {
     /// The location hash of an archive that marks this site's timeline as disowned (given up), and
     /// that timeline.
     disowned_timeline: Option<(Hash, Epoch)>,
+    /// What the archive lacks of the chain that this one continues.
+    old_history_gap: Option<OldHistoryGap>,
 }
 
 impl ArchiveLag {
@@ -53,6 +55,7 @@ impl ArchiveLag {
                 .disowned_timeline
                 .map(|timeline| (archive.location_hash, timeline));
             self.disowned_timeline = in_this_archive.or(in_other_archive);
+            self.old_history_gap = progress.old_history_gap;
         }
 
         if let Some(block) = progress.newest_restorable_block {
@@ -114,6 +117,24 @@ impl ArchiveLag {
                 .ongoing_failure
                 .as_ref()
                 .map(|(_, cause)| cause.clone()),
+        })
+    }
+
+    /// Returns a warning while the archive lacks old history. It is independent of the lag, because
+    /// new blocks are archived meanwhile.
+    pub(crate) fn old_history_warning(&self) -> Option<BackupWarning> {
+        let OldHistoryGap {
+            missing_blocks,
+            cause,
+        } = self.old_history_gap.clone()?;
+        let Some(mut cause) = cause else {
+            return Some(BackupWarning::BackupStoringOldHistory { missing_blocks });
+        };
+
+        cause.truncate(cause.floor_char_boundary(MAX_TEXT_LEN));
+        Some(BackupWarning::BackupLacksOldHistory {
+            missing_blocks,
+            cause,
         })
     }
 

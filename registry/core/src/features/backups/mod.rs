@@ -13,6 +13,7 @@ use axolotl_common::{
     Epoch, Height, disowned,
     registry_api::{
         ArchiveStatus, ArchiverReport, BackupArchiveIdentity, BackupStatus, BackupSuccess,
+        OldHistoryGap,
     },
 };
 use serde::Serialize;
@@ -62,6 +63,18 @@ pub enum BackupWarning {
         /// The archiver's error, if it reports one.
         cause: Option<String>,
     },
+    /// The archiver is still copying the blocks of the chain that this one continues.
+    BackupStoringOldHistory {
+        /// The number of old blocks that the archive lacks.
+        missing_blocks: u64,
+    },
+    /// The archiver cannot get those blocks, and the operator has not given them up.
+    BackupLacksOldHistory {
+        /// The number of old blocks that the archive lacks.
+        missing_blocks: u64,
+        /// Why each source has failed.
+        cause: String,
+    },
     /// Another site has disowned this one's timeline in their archive, so the chain has two
     /// branches.
     TimelineDisowned {
@@ -96,6 +109,17 @@ impl BackupWarning {
                 lag_seconds: 45,
                 cause: Some("the disk is full".to_owned()),
             }),
+            AlertPolicy::INFO
+                .fails_strict()
+                .declare(&Self::BackupStoringOldHistory {
+                    missing_blocks: 5_000,
+                }),
+            risk("AxolotlBackupFailed")
+                .awaiting_choice()
+                .declare(&Self::BackupLacksOldHistory {
+                    missing_blocks: 5_000,
+                    cause: "HISTORY_URL: it has no block 4999".to_owned(),
+                }),
             AlertPolicy::critical("AxolotlBackupLagging").declare(&Self::TimelineDisowned {
                 timeline: Epoch(512),
             }),
@@ -136,6 +160,18 @@ impl fmt::Display for BackupWarning {
                     (None, None) => f.write_str("; its first base snapshot may still be running"),
                 }
             }
+            Self::BackupStoringOldHistory { missing_blocks } => write!(
+                f,
+                "the continuous backup still lacks {missing_blocks} blocks of the old history; keep their copy or the old node"
+            ),
+            Self::BackupLacksOldHistory {
+                missing_blocks,
+                cause,
+            } => write!(
+                f,
+                "the continuous backup lacks {missing_blocks} blocks of the old history: {cause}. {}",
+                OldHistoryGap::ADVICE
+            ),
             Self::TimelineDisowned { timeline } => {
                 // The archiver reports only the timeline's number.
                 let mark = disowned::mark(disowned::timeline_name(*timeline, "*"));

@@ -142,3 +142,34 @@ fn a_chain_branch_marked_as_abandoned_warns_until_the_same_archive_drops_the_mar
         );
     }
 }
+
+#[test]
+fn missing_old_history_warns_until_a_report_on_the_archive_drops_it_and_is_no_lag() {
+    let about = |old_history_gap| ArchiverReport {
+        archive_identity: Some(BackupArchiveIdentity {
+            location_hash: Hash([1; 32]),
+            encryption_key_fingerprint: Hash([0; 32]),
+            is_archiver_supervised: true,
+        }),
+        old_history_gap,
+        ..block(9, 0, true)
+    };
+    let gap = |cause: Option<&str>| {
+        about(Some(OldHistoryGap {
+            missing_blocks: 7,
+            cause: cause.map(str::to_owned),
+        }))
+    };
+
+    let mut archive = ArchiveLag::default();
+    for (report, expected) in [
+        (gap(None), Some("backup_storing_old_history")),
+        (gap(Some("no source")), Some("backup_lacks_old_history")),
+        (ArchiverReport::default(), Some("backup_lacks_old_history")),
+        (about(None), None),
+    ] {
+        archive.report(at(0), HEAD, report);
+        assert_eq!(archive.old_history_warning().map(<&str>::from), expected);
+        assert_eq!(archive.warning(MAX_LAG, at(0).monotonic_now), None);
+    }
+}
