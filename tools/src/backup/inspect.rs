@@ -440,7 +440,8 @@ fn inspect_archive(
         .inspect_err(|error| faults.push(format!("the registry's backup: {error}")))
         .ok();
 
-    let highest = restartable::highest_epoch(&listed, registry.as_ref());
+    let highest =
+        restartable::highest_epoch(&listed, registry.as_ref()).max(singles.highest_epoch());
     let mut timelines = Vec::new();
     for branch in &listed.timelines {
         let refusal = restartable::last_refusal(&listed, branch, highest)?;

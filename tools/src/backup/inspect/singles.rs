@@ -9,8 +9,9 @@ use std::{
 
 use anyhow::{Context, ensure};
 use axolotl_archive::TimelineId;
+use axolotl_chain::HeldBlocks;
 use axolotl_client::{output, table};
-use axolotl_common::{Epoch, Height};
+use axolotl_common::Epoch;
 use axolotl_service::{backup_url::BackupUrl, password::Password};
 use serde::Serialize;
 
@@ -31,9 +32,9 @@ pub(super) struct SingleReport {
     disowned: bool,
     #[serde(skip)]
     timeline_id: Option<TimelineId>,
-    /// Its oldest and its last block, if the snapshot proves them.
+    /// `None` unless the snapshot proves them.
     #[serde(skip)]
-    blocks: Option<(Height, Height)>,
+    held_blocks: Option<HeldBlocks>,
     #[serde(skip)]
     fault: Option<anyhow::Error>,
 }
@@ -44,8 +45,7 @@ impl SingleReport {
             Ok(file) => Some(file.end().timelines.current().into()),
             Err(_) => single.claimed_end().map(|claimed| claimed.id),
         };
-        let blocks_of =
-            |file: &SnapshotFile| (file.held_blocks.oldest_block_height, file.end().height);
+        let held_blocks = snapshot.as_ref().ok().map(|file| file.held_blocks.clone());
 
         Self {
             path: single.directory,
@@ -53,7 +53,7 @@ impl SingleReport {
             timeline: timeline_id.map(|id| id.first_epoch),
             disowned: false,
             timeline_id,
-            blocks: snapshot.as_ref().ok().map(blocks_of),
+            held_blocks,
             fault: snapshot.err(),
         }
     }
@@ -67,11 +67,12 @@ impl SingleReport {
         }
 
         let manifest = self.manifest.as_ref();
+        let held = self.held_blocks.as_ref();
         [
             name.display().to_string(),
             timeline,
-            or_unknown(self.blocks.map(|(_, last)| last.to_string())),
-            or_unknown(self.blocks.map(|(oldest, _)| oldest.to_string())),
+            or_unknown(held.map(|held| held.chain_end.height.to_string())),
+            or_unknown(held.map(|held| held.oldest_block_height.to_string())),
             or_unknown(manifest.map(|manifest| manifest.started_at_rfc3339.clone())),
         ]
         .map(table::plain)
@@ -112,6 +113,16 @@ impl SinglesReport {
 
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Returns the highest epoch of any backup, above which a restore numbers its timeline.
+    pub(super) fn highest_epoch(&self) -> Epoch {
+        let held = self
+            .0
+            .iter()
+            .filter_map(|report| report.held_blocks.as_ref());
+        let epochs = held.map(|held| held.chain_end.next_block_epoch);
+        epochs.max().unwrap_or_default()
     }
 
     /// Reads every backup in full.
