@@ -1,4 +1,4 @@
-//! A registry that is lost with its store, and the one that takes its place as docs/disasters.md says.
+//! A registry that is lost with its store, and the one that takes its place as tests/recipes/lower-commands.md says.
 
 use std::{fs, path::Path};
 
@@ -18,12 +18,12 @@ use crate::{
     wait,
 };
 
-/// Runs the block of docs/disasters.md that holds `part` in the cluster's home, each command with `more` arguments.
+/// Runs the block of tests/recipes/lower-commands.md that holds `part` in the cluster's home, each command with `more` arguments.
 ///
 /// # Errors
 /// When the page has no such block, or a command fails.
 pub async fn as_documented(cluster: &Cluster, part: &str, more: &[&str]) -> anyhow::Result<()> {
-    let page = fs::read_to_string(binaries::repository().join("docs/disasters.md"))?;
+    let page = fs::read_to_string(binaries::repository().join("tests/recipes/lower-commands.md"))?;
     let mut steps = document::steps(&page).into_iter();
     let step = steps.find(|step| step.text.contains(part));
     let step = step.with_context(|| format!("the page has no {part:?}"))?;

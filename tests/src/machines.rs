@@ -39,6 +39,7 @@ const SCP: &str = r#"#!/bin/sh
 set -eu
 place() {
     case $1 in
+    *:/*) echo "${1#*:}" ;;
     *:*) host=${1%%:*} && echo "$MACHINES/machine${host##*.}/${1#*:}" ;;
     *) echo "$1" ;;
     esac

@@ -10,7 +10,7 @@ use axolotl_tests::{Timers, document::Step, filled::COPIED, machines::Machines, 
 use serde_json::Value;
 
 use super::{
-    own_machines::{at, follow, section},
+    own_machines::{at, follow, restore_page::restarts_lost_site, section},
     receipt_proofs::{assumes, prove},
 };
 
@@ -51,10 +51,9 @@ fn voters(status: &StatusResponse) -> String {
 
 impl Consortium {
     async fn status(&self) -> anyhow::Result<StatusResponse> {
-        let text = self
-            .machines
-            .run(self.registry, "cd ~/axolotl && axolotl status --json")
-            .await?;
+        // A restored registry is not in the default directory.
+        let script = "cd ~/axolotl && axolotl status --json $(test ! -d registry || echo --data-dir registry)";
+        let text = self.machines.run(self.registry, script).await?;
         Ok(serde_json::from_str(&text)?)
     }
 
@@ -376,5 +375,29 @@ async fn each_organisation_of_a_consortium_keeps_its_validator_through_failures_
             && verdict["finality"]["epoch"].as_u64() > Some(recovered.epoch.0),
         "{verdict}"
     );
+    chain.machines.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_consortium_restarts_by_the_steps_that_restore_prints() -> anyhow::Result<()> {
+    let mut chain = Consortium {
+        machines: Machines::connect(&[1, 2, 3, 4, REGISTRY]).await?,
+        registry: REGISTRY,
+        start: section(PAGE, "Start the chain")?,
+    };
+    chain.follow("Start the chain").await?;
+    let seats = "node1:org1 node2:org2 node3:org3 node4:org4";
+    let lost = chain.seated(seats).await?;
+
+    // One run asks for the keys, three for an approval each, and the last one finishes.
+    let title = "Restart with keys that never move";
+    let runs = restarts_lost_site(&mut chain.machines, "registry-data", title).await?;
+    ensure!(runs == 5, "{runs} runs");
+
+    let restarted = chain.seated(seats).await?;
+    ensure!(restarted.epoch.0 >= lost.epoch.0 + 64, "{restarted:?}");
+    chain
+        .until("a new block", |status| status.height > restarted.height)
+        .await?;
     chain.machines.finish().await
 }

@@ -211,12 +211,13 @@ fn genesis_of(cluster: &Cluster, label: &str) -> String {
     genesis.display().to_string()
 }
 
-/// Two holders of offline keys appoint a new authority by the commands of docs/disasters.md, after the registry whose key
+/// Two holders of offline keys appoint a new authority by the commands of tests/recipes/lower-commands.md, after the registry whose key
 /// was stolen is gone; the new registry starts at its address.
 async fn appoint_successor(cluster: &mut Cluster, genesis: &str) -> anyhow::Result<()> {
     let key = new_key(cluster, "new.key").await?;
     std::fs::copy(genesis, cluster.home().join("genesis.json"))?;
-    let page = std::fs::read_to_string(binaries::repository().join("docs/disasters.md"))?;
+    let page =
+        std::fs::read_to_string(binaries::repository().join("tests/recipes/lower-commands.md"))?;
     let mark = "two holders appoint another authority";
     let mut steps = document::steps(&page).into_iter();
     let step = steps.find(|step| step.mark.as_deref() == Some(mark));

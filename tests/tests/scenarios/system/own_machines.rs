@@ -1,6 +1,8 @@
 //! The recipes of released manuals: each node on a machine of its own, that is, in a network
 //! namespace with an address of its own, once without a registry and once with one for discovery. The last chain then goes
-//! through docs/moving-nodes.md and docs/disasters.md.
+//! through docs/moving-nodes.md and the repairs of 0.7. [`restore_page`] takes it through docs/disasters.md.
+
+pub(super) mod restore_page;
 
 use std::time::Duration;
 
@@ -24,8 +26,8 @@ const GAP_MAX: u64 = 10;
 
 /// The steps that set up each chain.
 const OWN: &str = "tests/recipes/one-node-per-machine.md";
-/// The page about what is lost.
-const LOST: &str = "docs/disasters.md";
+/// The repairs of what is lost, with the lower commands.
+const LOST: &str = "tests/recipes/lower-commands.md";
 /// The page about validators that move, or get a new key.
 const MOVED: &str = "docs/moving-nodes.md";
 

@@ -1,4 +1,4 @@
-//! Restarts a lost site whose nodes are started by hand, in either way of docs/disasters.md.
+//! Restarts a lost site whose nodes are started by hand, in either way of tests/recipes/lower-commands.md.
 
 use anyhow::{Context, ensure};
 use axolotl_tests::Dice;
