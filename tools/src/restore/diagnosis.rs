@@ -2,7 +2,7 @@
 
 use axolotl_client::registry::RegistryRefusal;
 use axolotl_common::registry_api::{Notice, StatusResponse};
-use axolotl_settings::{Role, SettingSources};
+use axolotl_settings::{Role, SettingSources, saved::SettingsOrigin};
 
 use super::{
     RestoreArgs, revive, site,
@@ -157,7 +157,11 @@ pub(super) async fn take(
     sources: &SettingSources,
 ) -> anyhow::Result<Diagnosis> {
     let is_set = |name| sources.get(Role::Registry, name).is_some();
-    let has_disks = args.site.docker || !args.site.home()?.nodes_with_chain().is_empty();
+
+    // A chain that `up` has started keeps its disks and settings in the home, even if they are lost.
+    let home = args.site.home()?;
+    let is_from_up = SettingsOrigin::of_stopped_registry(&home.join("registry")).is_some();
+    let has_disks = args.site.docker || is_from_up || !home.nodes_with_chain().is_empty();
     let has_inputs = has_disks
         || args.backup_or_snapshot_location.is_some()
         || !args.surviving_data_dirs.is_empty();
