@@ -732,6 +732,9 @@ pub struct StatusResponse {
     /// Whether the operator has declared the chain public, with `WITHOUT=tokens`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_declared_public: bool,
+    /// Whether backups may lack the blocks before the origin, by `WITHOUT=old-history`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_old_history_waived: bool,
     /// Hash of the genesis document, once it is formed.
     pub genesis_hash: Option<Hash>,
     /// Chain id, once the genesis is formed.

@@ -215,6 +215,9 @@ pub struct ArchiverReport {
     /// given up.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub old_history_gap: Option<OldHistoryGap>,
+    /// Whether the caller has a limited token. The registry sets this itself.
+    #[serde(skip)]
+    pub is_from_limited_token: bool,
 }
 
 /// What an archive lacks of the chain that this one continues.
@@ -335,6 +338,9 @@ pub struct DisownTimelineRequest {
     /// if the chain has offline keys or owners.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub approvals: Vec<Approval>,
+    /// Where the backups end, if the caller marks the timeline itself. It counts for this call only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backups_end_at: Option<Frontier>,
 }
 
 /// The continuous backup, in `GET /status`.

@@ -541,6 +541,7 @@ impl ServeArgs {
             genesis_template_differences: None,
             lost_protective_settings: Vec::new(),
             is_declared_public: self.without.has(Waiver::Tokens),
+            is_old_history_waived: self.without.has(Waiver::OldHistory),
             exposes_unconfirmed_plain_http: !self.bind_addr.is_loopback()
                 && !self.tls.is_remote_plain_http_intended,
             approved_validator_keys: self.approved_validator_keys.iter().copied().collect(),

@@ -451,6 +451,7 @@ pub(super) async fn progress(
     call: OperatorCall,
 ) -> Result<Json<ArchiverReportResponse>, ApiError> {
     let mut report: ArchiverReport = call.json()?;
+    report.is_from_limited_token = call.has_limited_token();
 
     // The registry cannot check a report, and the timelines would make every node refuse clients.
     if call.has_limited_token()

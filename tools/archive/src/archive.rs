@@ -60,6 +60,8 @@ pub struct Archive {
     /// IDs of the bases that a scrub found damaged. They are left out of listings, so retention
     /// does not count them.
     damaged_base_ids: Mutex<BTreeSet<String>>,
+    /// The manifests that were read, by name, once [`Self::cache_manifests`] was called.
+    cached_manifests: Mutex<Option<BTreeMap<String, Manifest>>>,
     has_refused_write: AtomicBool,
     /// The proof of an archived block that differs from a node's. It is set from the discovery of
     /// the fork until a node agrees with the archive again.
@@ -156,6 +158,7 @@ impl Archive {
             store,
             encrypted_key,
             damaged_base_ids: Mutex::default(),
+            cached_manifests: Mutex::default(),
             has_refused_write: false.into(),
             fork_proof: Mutex::default(),
         }
@@ -456,7 +459,30 @@ impl Archive {
     }
 
     pub(crate) fn put_manifest(&self, manifest: &Manifest) -> Result<(), ArchiveError> {
-        self.write_all(&manifest.base_snapshot.manifest_name(), &json(manifest))
+        let name = manifest.base_snapshot.manifest_name();
+        if let Some(cache) = &mut *self.cached_manifests.lock() {
+            cache.remove(&name);
+        }
+        self.write_all(&name, &json(manifest))
+    }
+
+    /// Lets listings read each manifest only once from now on, and again after writing it. This
+    /// suits a single run. An archiver would miss damage, and the changes of other processes.
+    pub fn cache_manifests(&self) {
+        self.cached_manifests.lock().get_or_insert_default();
+    }
+
+    fn listed_manifest(&self, name: &str) -> Result<Manifest, ArchiveError> {
+        let cached = |cache: &BTreeMap<String, Manifest>| cache.get(name).cloned();
+        if let Some(manifest) = self.cached_manifests.lock().as_ref().and_then(cached) {
+            return Ok(manifest);
+        }
+
+        let manifest = self.manifest(name)?;
+        if let Some(cache) = &mut *self.cached_manifests.lock() {
+            cache.insert(name.to_owned(), manifest.clone());
+        }
+        Ok(manifest)
     }
 
     pub(crate) fn manifest(&self, name: &str) -> Result<Manifest, ArchiveError> {
@@ -552,7 +578,7 @@ impl Archive {
         };
 
         for name in names.iter().filter(|name| name.ends_with(Base::MANIFEST)) {
-            match self.manifest(name) {
+            match self.listed_manifest(name) {
                 Ok(manifest) => catalog.manifests.push(manifest),
                 Err(error) if error.lost_object().is_some() => lost.push(error),
                 Err(error) => return Err(error),

@@ -13,8 +13,8 @@ use anyhow::{Context, bail, ensure};
 use axolotl_archive::{Archive, ArchiveError, ArchiveStore};
 use axolotl_client::{options::OutputArgs, output, registry::RegistryClient};
 use axolotl_common::{
-    Epoch, Frontier,
-    registry_api::{ArchiverReport, BackupArchiveEnd, DisownTimelineRequest, Notice},
+    Epoch,
+    registry_api::{DisownTimelineRequest, Notice},
 };
 use axolotl_settings::SettingSources;
 use clap::Args;
@@ -73,6 +73,7 @@ pub(super) async fn run(
     let request = DisownTimelineRequest {
         timeline,
         approvals: read_approvals(args.loss_approvals_file.as_deref())?,
+        backups_end_at: None,
     };
     let confirm = || {
         if args.accept_data_loss {
@@ -172,19 +173,33 @@ async fn mark_through_archiver(
 }
 
 /// Submits the decision, and marks the timeline in the job's archive. Blocks the calling thread.
-async fn mark_in_archive(job: &BackupJob, request: &DisownTimelineRequest) -> anyhow::Result<()> {
-    // A session would start an archive at a mistyped location.
+pub(super) async fn mark_in_archive(
+    job: &BackupJob,
+    request: &DisownTimelineRequest,
+) -> anyhow::Result<()> {
     let url = &job.destination_url;
     let access = &job.args.backup_credentials;
     let store = ArchiveStore::append(url, &access.credentials(url, &job.setting_sources)?)?;
-    ensure!(
-        Archive::exists(&store)? || !singles::find(url)?.is_empty(),
-        ArchiveError::NoArchive
-    );
+    let registry = job.registry()?;
+    let ending_at = |backups_end_at| DisownTimelineRequest {
+        backups_end_at,
+        ..request.clone()
+    };
+
+    // A session starts an archive, which hides single backups from 0.7. So get the verdict first.
+    let has_archive = Archive::exists(&store)?;
+    if !has_archive {
+        ensure!(!singles::find(url)?.is_empty(), ArchiveError::NoArchive);
+        let ends = singles::ends_at(url, &fetch_chain_spec(&registry).await?)?;
+        let latest = ends.iter().max_by_key(|end| end.rank());
+        let latest = latest.context(
+            "no single backup there is an intact one of this chain; see `axolotl backup list`",
+        )?;
+        submit(&registry, &ending_at(Some(latest.frontier()))).await?;
+    }
 
     let number = request.timeline;
     let session = Box::pin(job.session()).await?;
-    let registry = &session.registry;
     let epoch = registry.status().await?.epoch;
     let end = session.watch().poll_end(epoch)?;
     let latest = session.watch().timeline();
@@ -199,30 +214,11 @@ async fn mark_in_archive(job: &BackupJob, request: &DisownTimelineRequest) -> an
         );
     };
 
-    // The registry accepts the decision only for a timeline that it knows of. Withdraw the report
-    // in any case: no archiver would ever correct it, and the site would stop healing for good.
-    report_frontier(registry, end.frontier).await?;
-    let verdict = submit(registry, request).await;
-    report_frontier(registry, None).await?;
-    verdict?;
+    if has_archive {
+        submit(&registry, &ending_at(end.frontier)).await?;
+    }
 
     let growing_timeline = Box::pin(session.disown_unless_growing(timeline)).await?;
     ensure!(growing_timeline.is_none(), TimelineStillGrows(number));
     Ok(())
-}
-
-/// Reports where the archive ends. The report has no proofs, with which the nodes would refuse
-/// their clients, and no location, so that it replaces no archiver's report.
-async fn report_frontier(
-    registry: &RegistryClient,
-    frontier: Option<Frontier>,
-) -> anyhow::Result<()> {
-    let report = ArchiverReport {
-        archive_end: Some(BackupArchiveEnd {
-            frontier,
-            ..BackupArchiveEnd::default()
-        }),
-        ..ArchiverReport::default()
-    };
-    registry.post("/backup/progress", &report).await.map(drop)
 }

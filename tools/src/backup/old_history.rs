@@ -15,7 +15,7 @@ use axolotl_client::output;
 use axolotl_common::{BlockRanges, Height, error_chain, registry_api::OldHistoryGap};
 use axolotl_genesis::import::UnprovenOldBlock;
 use axolotl_old_chain::{BlockRun, BlockRunBuilder, ChainCopyError};
-use tokio::task::block_in_place;
+use tokio::{runtime::Handle, task::block_in_place};
 
 use self::{
     settings::OldHistorySettings,
@@ -98,7 +98,8 @@ fn store_with_progress(
 
     // An entry of WITHOUT only permits an absence, so what a source still has is stored anyway.
     let settings = OldHistorySettings::of(job, archive);
-    let is_given_up = settings.is_given_up();
+    let is_given_up =
+        settings.is_given_up() || (settings.saved.is_none() && is_given_up_at_registry(session));
     let spinner = output::spinner("storing the old history").with_finish(CLEAR);
     let show = |history: &OldHistory| {
         let count = history.missing().count();
@@ -118,12 +119,24 @@ fn store_with_progress(
     });
 
     match filled {
-        Err(error) if !is_given_up => bail!(OldHistoryMissing {
+        Err(error) if !is_excused(&error, is_given_up) => bail!(OldHistoryMissing {
             blocks: history.missing(),
             cause: error_chain(error.as_ref()),
         }),
         _ => Ok(()),
     }
+}
+
+/// Returns whether a failure is accepted. `WITHOUT` covers the sources, and never the archive.
+fn is_excused(error: &anyhow::Error, is_given_up: bool) -> bool {
+    is_given_up && !error.is::<OldHistoryError>()
+}
+
+/// Returns whether the registry's `WITHOUT` gives up the old history. A command without the
+/// password cannot read that setting from the registry's backup.
+fn is_given_up_at_registry(session: &ArchiveSession) -> bool {
+    let status = block_in_place(|| Handle::current().block_on(session.registry.status()));
+    status.is_ok_and(|status| status.is_old_history_waived)
 }
 
 /// Writes a damaged part again, under the same name.

@@ -10,7 +10,8 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
-use axolotl_archive::{Archive, ArchiveError, ArchiveStore, TimelineId};
+use axolotl_archive::{Archive, ArchiveError, ArchiveStore, Base, TimelineId};
+use axolotl_chain::ChainEndSummary;
 use axolotl_client::{output, registry::RegistryClient};
 use axolotl_common::error_chain;
 use axolotl_userfile::time::{format_rfc3339_seconds, parse_rfc3339};
@@ -25,6 +26,11 @@ use super::{
 };
 
 const STORED: &str = "is written and verified";
+
+/// A run has stored its base, and then failed.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+struct FailedAfterBase(anyhow::Error);
 
 /// Takes one backup, and prints it.
 pub(super) async fn once(job: &Arc<BackupJob>) -> anyhow::Result<()> {
@@ -64,9 +70,19 @@ pub(super) async fn repeat(job: &Arc<BackupJob>, interval: Duration) -> anyhow::
             }
             Err(error) => {
                 output::note(&format!("axolotl: {}", error_chain(error.as_ref())));
-                interval.min(RETRY_INTERVAL)
+                pause_after(&error, interval)
             }
         };
+    }
+}
+
+/// Returns how long a schedule waits after a failure. Early retries that each store a base would
+/// expire all the older restore points within minutes.
+pub(super) fn pause_after(error: &anyhow::Error, interval: Duration) -> Duration {
+    if error.is::<FailedAfterBase>() {
+        interval
+    } else {
+        interval.min(RETRY_INTERVAL)
     }
 }
 
@@ -112,13 +128,25 @@ pub(super) async fn store(job: &BackupJob) -> anyhow::Result<VerifiedBackupRepor
         .map_err(|error| advise_on_later_timeline(error, job))?;
 
     let new = Box::pin(store_base(&session)).await?;
+    let completed = Box::pin(complete(job, &session, new, time, started)).await;
+    completed.map_err(|error| FailedAfterBase(error).into())
+}
+
+/// Adds all that belongs to a new base, and applies `--keep`.
+async fn complete(
+    job: &BackupJob,
+    session: &ArchiveSession,
+    new: NewlyStoredBase,
+    time: SystemTime,
+    started: Instant,
+) -> anyhow::Result<VerifiedBackupReport> {
     let line = &new.base.held_blocks.chain_end.timelines;
     let height = new.base.height();
     let has_key = session.save_registry(line.current()).await?;
 
     // The base has only the state, so pack the older blocks.
     let mut catalog = session.archive.merged_catalog()?;
-    Box::pin(packing::pack_up_to(&session, line, &mut catalog, height))
+    Box::pin(packing::pack_up_to(session, line, &mut catalog, height))
         .await
         .context("the state is stored, but not all older blocks; repeat the command to continue")?;
     session.apply_retention(line);
@@ -132,8 +160,7 @@ pub(super) async fn store(job: &BackupJob) -> anyhow::Result<VerifiedBackupRepor
         "the backup is stored, but {}",
         lost_packs_advice(&lost)
     );
-    old_history::store(job, &session)
-        .context("the new chain is stored, but not its old history")?;
+    old_history::store(job, session).context("the new chain is stored, but not its old history")?;
 
     let oldest_block = catalog.oldest_block(line, height).unwrap_or(height);
     if !session.spec.origin().is_history_complete(oldest_block) {
@@ -170,6 +197,7 @@ async fn open_unless_superseded(job: &BackupJob) -> anyhow::Result<ArchiveSessio
         check_single_backups(job, &job.registry()?).await?;
     }
     let session = job.session().await?;
+    session.archive.cache_manifests();
 
     // Read the archive before the node, so that another writer's new base cannot seem to be ahead.
     let bases = session.archive.merged_catalog()?.base_snapshots;
@@ -178,11 +206,33 @@ async fn open_unless_superseded(job: &BackupJob) -> anyhow::Result<ArchiveSessio
     session.catalog_to_continue(&head)?;
 
     let timeline = TimelineId::from(head.timelines.current());
-    let is_archive_ahead = bases
-        .iter()
-        .any(|base| base.timeline() == timeline && base.height() > head.height);
-    ensure!(!is_archive_ahead, ArchiveError::Ahead);
+    let own_bases = bases.iter().filter(|base| base.timeline() == timeline);
+    if let Some(newest) = own_bases.max_by_key(|base| base.height()) {
+        Box::pin(check_continues(&session, newest, &head)).await?;
+    }
     Ok(session)
+}
+
+/// Fails unless the nodes' chain leads through a base. Without segments, nothing else shows that
+/// the site was reverted, and has grown again. A block that all nodes have pruned passes.
+async fn check_continues(
+    session: &ArchiveSession,
+    base: &Base,
+    head: &ChainEndSummary,
+) -> anyhow::Result<()> {
+    let height = base.height();
+    ensure!(height <= head.height, ArchiveError::Ahead);
+
+    let on_nodes = if height == head.height {
+        Some(head.hash)
+    } else {
+        source::block_hash(&session.registry, &session.spec, height, &session.options).await?
+    };
+    ensure!(
+        on_nodes.is_none_or(|hash| hash == base.held_blocks.chain_end.hash),
+        ArchiveError::Forked(height)
+    );
+    Ok(())
 }
 
 /// Fails if a directory without an archive has a single backup of a later timeline. Even an empty

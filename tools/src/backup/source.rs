@@ -17,7 +17,7 @@ use axolotl_client::{
     registry::{RegistryClient, RegistryRefusal},
 };
 use axolotl_common::{
-    Height, NodeId, error_chain,
+    Hash, Height, NodeId, error_chain,
     registry_api::{
         BackupFailure, BackupSource, BackupSuccess, BackupSummary, RegistryBackupRequest,
     },
@@ -225,14 +225,50 @@ pub(super) async fn head_of(
     node: &NodeId,
     options: &TakeArgs,
 ) -> anyhow::Result<ChainEndSummary> {
-    let mut transfer = open_live_stream(registry, node, Height(u64::MAX), options).await?;
+    position_near(registry, spec, node, Height(u64::MAX), options).await
+}
+
+/// Returns the hash of a block from the first node that has it; `None` if no node does.
+pub(super) async fn block_hash(
+    registry: &RegistryClient,
+    spec: &Arc<ChainSpec>,
+    height: Height,
+    options: &TakeArgs,
+) -> anyhow::Result<Option<Hash>> {
+    let mut holders = nodes(registry, options).await?;
+    holders.retain(|holder| holder.oldest_held_block <= height);
+
+    let mut outcome = Ok(None);
+    for BackupSource { node, .. } in &holders {
+        match Box::pin(position_near(registry, spec, node, height, options)).await {
+            Ok(position) if position.height == height => return Ok(Some(position.hash)),
+            Ok(_) => {}
+            Err(error) => outcome = Err(error),
+        }
+    }
+    outcome
+}
+
+/// Returns the position of a node's first block at `height` or above, or else of its head.
+async fn position_near(
+    registry: &RegistryClient,
+    spec: &Arc<ChainSpec>,
+    node: &NodeId,
+    height: Height,
+    options: &TakeArgs,
+) -> anyhow::Result<ChainEndSummary> {
+    let mut transfer = open_live_stream(registry, node, height, options).await?;
     let mut stream = transfer.reader(100);
     let mut history = HistoryVerifier::new(Arc::clone(spec));
 
     loop {
         let frame = BlockFeedFrame::read(&mut stream)?.context("its stream ended early")?;
         for block in frame.blocks {
+            let is_reached = block.proof.height() >= height;
             history.follow(&block.into())?;
+            if is_reached {
+                return Ok(history.position());
+            }
         }
         if frame.is_sender_at_head {
             return Ok(history.position());

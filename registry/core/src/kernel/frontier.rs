@@ -114,7 +114,11 @@ fn last_heartbeats(state: &KernelState) -> impl Iterator<Item = (&Node, &Heartbe
 pub(crate) fn unreached_archive(state: &KernelState) -> Option<&BackupArchiveEnd> {
     let chain = state.membership.chain()?;
     let archive = state.backup_archive_reports.ahead_of(chain)?;
+    is_unreached(state, chain, archive).then_some(archive)
+}
 
+/// Returns whether an archive that is ahead of the store is ahead of the nodes too.
+fn is_unreached(state: &KernelState, chain: &TrackedChain, archive: &BackupArchiveEnd) -> bool {
     // The nodes must be behind the archive too, not just the store. A store that was restored from
     // an older backup lags even if its nodes are up to date, and it catches up from them.
     let are_all_nodes_behind = last_heartbeats(state)
@@ -126,7 +130,7 @@ pub(crate) fn unreached_archive(state: &KernelState) -> Option<&BackupArchiveEnd
         })
         .all(|(_, heartbeat)| archives::has_passed(archive, chain, heartbeat.epoch));
 
-    (are_all_nodes_behind || continues_old_timeline(state, chain, archive)).then_some(archive)
+    are_all_nodes_behind || continues_old_timeline(state, chain, archive)
 }
 
 /// Returns whether a quorum still votes on a timeline that the archive has left.
@@ -229,8 +233,19 @@ pub(crate) fn disown(
     let chain = state.membership.chain().ok_or(RecoveryRefusal::NoChain)?;
     let timeline = request.timeline;
 
-    let archived_timeline =
-        unreached_archive(state).and_then(|archive| archive.frontier?.timeline_start_epoch);
+    // The caller's backups are not recorded as a report, which no archiver would ever correct.
+    let of_caller = BackupArchiveEnd {
+        frontier: request.backups_end_at,
+        ..BackupArchiveEnd::default()
+    };
+    let unreached = if request.backups_end_at.is_some() {
+        let is_ahead = archives::has_passed(&of_caller, chain, chain.validators_in_force.epoch());
+        (is_ahead && is_unreached(state, chain, &of_caller)).then_some(&of_caller)
+    } else {
+        unreached_archive(state)
+    };
+
+    let archived_timeline = unreached.and_then(|archive| archive.frontier?.timeline_start_epoch);
     let is_later_archived_timeline =
         archived_timeline == Some(timeline) && timeline > chain.timeline();
     if !is_later_archived_timeline {

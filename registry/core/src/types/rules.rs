@@ -42,6 +42,8 @@ pub struct ClusterRules {
     pub exposes_unconfirmed_plain_http: bool,
     /// Whether the operator has declared that anybody may use the chain without a token.
     pub is_declared_public: bool,
+    /// Whether the operator has given up the blocks before the chain's origin.
+    pub is_old_history_waived: bool,
     /// How the genesis template in the settings differs from the stored genesis, if it does.
     pub genesis_template_differences: Option<String>,
     /// Protective settings that an earlier start had, and that are neither given nor waived now.
@@ -89,6 +91,7 @@ impl ClusterRules {
             is_registration_open: false,
             exposes_unconfirmed_plain_http: false,
             is_declared_public: false,
+            is_old_history_waived: false,
             genesis_template_differences: None,
             lost_protective_settings: Vec::new(),
             approved_validator_keys: BTreeSet::new(),

@@ -366,6 +366,7 @@ pub(crate) fn status(cluster: &Cluster, now: Now, overview: StatusOverview) -> S
         leader: kernel.validator_conduct.leader().cloned(),
         recovery: overview.recovery,
         is_declared_public: kernel.rules.is_declared_public,
+        is_old_history_waived: kernel.rules.is_old_history_waived,
         registration_mode: if kernel.rules.is_registration_open {
             "open".to_owned()
         } else {

@@ -85,6 +85,7 @@ fn status(failed: u64) -> StatusResponse {
         leader: None,
         recovery: None,
         is_declared_public: false,
+        is_old_history_waived: false,
         registration_mode: "token".to_owned(),
         genesis_hash: None,
         authority: None,

@@ -66,7 +66,15 @@ impl OldHistoryPart {
         archive.remove_unfinished(OLD_HISTORY);
         archive.write_all(&name, &bytes)?;
         drop(bytes);
-        part.read(archive).map(|_| part)
+        part.keep_if_readable(archive)
+    }
+
+    /// Deletes a new part unless it can be read, because its name alone makes it count as stored.
+    fn keep_if_readable(self, archive: &Archive) -> Result<Self, ArchiveError> {
+        self.read(archive).map(|_| self).inspect_err(|_| {
+            // A bucket may forbid deletion. Then `verify` and the scrub report the part.
+            let _ = archive.store.delete(vec![self.name()]);
+        })
     }
 
     /// Reads its blocks. They are as they were written, but are not proven again.
@@ -87,5 +95,32 @@ impl OldHistoryPart {
                 "it does not hold the blocks in its name",
             )),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axolotl_service::backup_url::BackupUrl;
+
+    use super::*;
+    use crate::{ArchiveStore, BucketCredentials};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_part_that_fails_its_read_back_is_not_listed() {
+        let directory = tempfile::tempdir().unwrap();
+        let url = BackupUrl::Directory(directory.path().join("archive"));
+        let store = ArchiveStore::create(&url, &BucketCredentials::default()).unwrap();
+        let archive = Archive::create(store, "a password", Hash([1; 32])).unwrap();
+        let part = OldHistoryPart {
+            first_height: Height(0),
+            last_height: Height(9),
+            last_block_hash: Hash([2; 32]),
+            parent_hash: Hash([0; 32]),
+        };
+        archive.write_all(&part.name(), b"rotten").unwrap();
+        assert_eq!(archive.old_history_parts(Height(0)).count(), 1);
+
+        assert!(part.keep_if_readable(&archive).is_err());
+        assert_eq!(archive.old_history_parts(Height(0)).count(), 0);
     }
 }

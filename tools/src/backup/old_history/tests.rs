@@ -58,7 +58,15 @@ async fn each_source_adds_what_it_can_prove_and_nothing_is_copied_twice() {
         with_any(sources, |reader| copier.fill(&mut list(), reader, &|_| {}))
     };
 
-    assert!(fill(&[]).is_err());
+    let no_source = fill(&[]).unwrap_err();
+    assert!(is_excused(&no_source, true) && !is_excused(&no_source, false));
+
+    // Without its key, the directory refuses writes.
+    std::fs::rename(path("archive/key.age"), path("key")).unwrap();
+    let not_written = fill(std::slice::from_ref(&later_blocks)).unwrap_err();
+    assert!(!is_excused(&not_written, true));
+    std::fs::rename(path("key"), path("archive/key.age")).unwrap();
+
     let error = fill(&[other_chain, later_blocks]).unwrap_err().to_string();
     assert!(error.contains("block 39 is not the one") && error.contains("no block 12"));
     assert_eq!(list().missing(), BlockRanges::of(Height(0), Height(12)));

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, env};
 
-use axolotl_common::{BlockRanges, registry_api::OldBlocksOfferResponse};
+use axolotl_common::{
+    BlockRanges, Epoch,
+    registry_api::{DisownTimelineRequest, OldBlocksOfferResponse},
+};
 use axolotl_test_chain::recovery::{built, decided};
 use clap::Parser;
 
@@ -260,4 +263,82 @@ async fn a_single_backup_outlasts_keep_and_shows_damage_in_each_file() {
     fs::write(single.join(REGISTRY), foreign).unwrap();
     let text = failure(verify(Some(&password_file)).await);
     assert!(text.contains("not the authority key"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chain_that_has_forked_from_its_own_backup_adds_nothing() {
+    let first = Site::streaming(8).await;
+    first.take(Some(PASSWORD)).await.unwrap();
+    let bases = first.listed("bases");
+
+    // Unlike the first site's blocks above 5, these have transactions.
+    let reverted = Site::streaming(5).await;
+    fs::rename(first.directory(), reverted.directory()).unwrap();
+    for height in [8, 10] {
+        let chain = reverted.streamed_chain.lock().clone().unwrap();
+        grow_by(&chain, height, &[1, 2, 3]);
+        let text = failure(reverted.take(Some(PASSWORD)).await);
+        assert!(text.contains("block 8 differs"), "{text}");
+        assert_eq!(reverted.listed("bases"), bases);
+    }
+
+    let grown = Site::streaming(10).await;
+    fs::rename(reverted.directory(), grown.directory()).unwrap();
+    grown.take(Some(PASSWORD)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_schedule_retries_early_only_if_it_has_stored_no_base() {
+    let day = Duration::from_hours(24);
+    let site = Site::streaming(5).await;
+    let pause = async || run::pause_after(&site.take(Some(PASSWORD)).await.unwrap_err(), day);
+
+    site.refuse("/history/offers", 409, "refused");
+    assert_eq!(pause().await, day);
+    assert_eq!(site.listed("bases").len(), 2);
+
+    site.refuse("/nodes/node1/snapshot", 409, "refused");
+    assert_eq!(pause().await, RETRY_INTERVAL);
+    assert_eq!(site.listed("bases").len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refused_disown_starts_no_archive_beside_single_backups() {
+    let site = Site::streaming(5).await;
+    let manifest = site.take(Some(PASSWORD)).await.unwrap().manifest;
+    fs::remove_dir_all(site.directory()).unwrap();
+    site.write_single(&manifest);
+    let before = site.listed("");
+
+    site.refuse("/backup/disown", 409, "no_later_timeline");
+    let request = DisownTimelineRequest {
+        timeline: Epoch(64),
+        approvals: Vec::new(),
+        backups_end_at: None,
+    };
+    let job = site.job(Some(PASSWORD));
+    failure(Box::pin(disown::mark_in_archive(&job, &request)).await);
+    assert_eq!(site.reported(), "/backup/disown");
+    assert_eq!(site.listed(""), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_run_reads_a_manifest_no_more_than_once() {
+    let site = Site::new().await;
+    let (session, base) = site.archive().await;
+    let path = site.directory().join(format!("bases/{}.json.age", base.id));
+    let intact = fs::read(&path).unwrap();
+    let bases_with = |manifest: &[u8]| {
+        fs::write(&path, manifest).unwrap();
+        session
+            .archive
+            .merged_catalog()
+            .unwrap()
+            .base_snapshots
+            .len()
+    };
+
+    assert_eq!([bases_with(&intact), bases_with(b"rotten")], [1, 0]);
+    session.archive.cache_manifests();
+    assert_eq!([bases_with(&intact), bases_with(b"rotten")], [1, 1]);
 }

@@ -259,6 +259,28 @@ impl Backups {
         out.persist(StoreWrite::Backup(self.newest.clone()));
     }
 
+    /// Records an archive that a limited token reports, unless that could displace another. Such a
+    /// token gets the key of any archive that is not recorded.
+    pub(crate) fn remember_if_room(
+        &mut self,
+        archive: BackupArchiveIdentity,
+        out: &mut EffectCollector,
+    ) {
+        let known = self.archives();
+        let is_new_location = known
+            .iter()
+            .all(|other| other.location_hash != archive.location_hash);
+
+        // Leave room, or the next archive of a full token would displace the oldest.
+        if is_new_location && known.len() < MAX_ARCHIVES / 2 {
+            let unsupervised = BackupArchiveIdentity {
+                is_archiver_supervised: false,
+                ..archive
+            };
+            self.remember(unsupervised, out);
+        }
+    }
+
     /// Forgets all archives, so that archivers may start new ones. A working archiver reports its
     /// archive again within seconds.
     pub(crate) fn forget_archives(&mut self, out: &mut EffectCollector) {
@@ -367,8 +389,12 @@ pub(crate) fn note_progress(
         let working_archive = progress
             .newest_restorable_block
             .and(progress.archive_identity);
-        if let Some(archive) = working_archive {
-            cluster.backups.remember(archive, out);
+        match working_archive {
+            Some(archive) if progress.is_from_limited_token => {
+                cluster.backups.remember_if_room(archive, out)
+            }
+            Some(archive) => cluster.backups.remember(archive, out),
+            None => {}
         }
 
         let head = cluster.kernel.head(out.input_time.monotonic_now);

@@ -152,3 +152,28 @@ fn state_only_backups_count_only_until_a_full_backup_exists() {
     succeed(&mut backups, 9, 38, 0);
     assert_eq!(codes(&backups, rules, 38), [""; 0]);
 }
+
+#[test]
+fn a_limited_token_displaces_no_archive_and_reports_none_as_supervised() {
+    let at = ClockReadings {
+        monotonic_now: Now::ZERO,
+        wall_ms: 0,
+    };
+    let mut out = EffectCollector::new(at, 1);
+    let archive = |place: u8, key: u8, is_archiver_supervised| BackupArchiveIdentity {
+        location_hash: Hash([place; 32]),
+        encryption_key_fingerprint: Hash([key; 32]),
+        is_archiver_supervised,
+    };
+    let mut backups = Backups::restored(None);
+    backups.remember(archive(0, 99, true), &mut out);
+
+    for number in 0..20 {
+        backups.remember_if_room(archive(number, number, true), &mut out);
+    }
+    backups.remember(archive(50, 50, false), &mut out);
+
+    let others = [1, 2, 3, 50].map(|number| archive(number, number, false));
+    assert_eq!(backups.archives()[0], archive(0, 99, true));
+    assert_eq!(backups.archives()[1..], others);
+}

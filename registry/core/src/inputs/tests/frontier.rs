@@ -200,6 +200,25 @@ fn a_restarted_registry_holds_validators_back_until_it_has_read_its_archive() {
     );
 }
 
+#[test]
+fn disowning_without_an_archiver_leaves_no_report_whatever_the_verdict() {
+    let mut disk = disk();
+    let mut site = Site::start(&mut disk, ClusterRules::for_validators(4), &[1, 2, 3, 4]);
+    for (timeline, is_accepted) in [(Epoch(256), false), (LATER, true)] {
+        let request = DisownTimelineRequest {
+            timeline,
+            approvals: Vec::new(),
+            backups_end_at: Some(Frontier::new(LATER, Height(9)).with_timeline(LATER)),
+        };
+        let verdict = site.input(|core, at| core.backups().disown(at, &request));
+        assert_eq!(verdict.is_ok(), is_accepted);
+
+        let reports = site.core().state().backup_archive_reports.clone();
+        assert!(!reports.has_report());
+        assert_eq!(reports.timeline_to_disown(), None);
+    }
+}
+
 /// Checks which approvals by the keys 101 to 103 disown [`LATER`], and which force a recovery.
 fn approvals_name_their_purpose(settings: CoreSettings) {
     let mut disk = disk();
@@ -235,6 +254,7 @@ fn approvals_name_their_purpose(settings: CoreSettings) {
         let request = DisownTimelineRequest {
             timeline: LATER,
             approvals,
+            backups_end_at: None,
         };
         match site.input(|core, at| core.backups().disown(at, &request)) {
             Ok(()) => assert!(disowns, "{decision:?}"),

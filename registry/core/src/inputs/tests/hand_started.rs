@@ -223,3 +223,14 @@ impl<'a> Site<'a> {
         }
     }
 }
+
+#[test]
+fn the_status_tells_a_backup_whether_the_old_history_is_given_up() {
+    for is_waived in [false, true] {
+        let mut disk = super::cluster::disk();
+        let mut rules = ClusterRules::for_validators(4);
+        rules.is_old_history_waived = is_waived;
+        let status = Site::start(&mut disk, rules, &[1, 2, 3, 4]).status();
+        assert_eq!(status.is_old_history_waived, is_waived);
+    }
+}

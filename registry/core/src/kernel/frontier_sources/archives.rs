@@ -81,9 +81,11 @@ impl BackupArchiveReports {
             .filter(|(timeline, _)| self.any_ends_on(*timeline));
     }
 
-    /// Records the operator's request to disown a timeline.
+    /// Records the operator's request to disown a timeline, if an archiver has that timeline.
     pub(crate) fn disown(&mut self, timeline: Epoch) {
-        self.timeline_disown_request = Some((timeline, TimelineDisownProgress::Requested));
+        if self.any_ends_on(timeline) {
+            self.timeline_disown_request = Some((timeline, TimelineDisownProgress::Requested));
+        }
     }
 
     /// Refuses the request to disown a timeline, because an archiver has seen that timeline grow.

@@ -46,6 +46,7 @@ impl World {
         if self.setup.charter.is_none() {
             let life = self.registries[0].as_ref().unwrap().life;
             let request = DisownTimelineRequest {
+                backups_end_at: None,
                 timeline: LATER,
                 approvals: Vec::new(),
             };
