@@ -257,10 +257,13 @@ impl Deployment {
         };
         let urls = Vec::from_iter(places.iter().map(url)).join(",");
         let (timers, divisor) = Timers::Short.variable();
+        // The backups of a chain with a drawn origin can get no old blocks.
+        let old_history = if self.origin > 0 { ",old-history" } else { "" };
+        let waiver = format!("{}{old_history}", self.waiver());
         let common = format!(
             "{timers}={divisor} GENESIS_TEMPLATE_FILE=chain.json ALERT_WEBHOOK_URL={webhook} SPARE_NODES={} {} {}",
             self.spares(),
-            self.waiver(),
+            waiver,
             self.runtime(&urls)?
         );
         for place @ &(machine, port, tls_port) in &places {
@@ -300,7 +303,9 @@ impl Deployment {
             .if_secure(TLS)
             .split_whitespace()
             .chain(shared.iter().map(String::as_str))
-            .chain(self.zones.then_some("ZONE=m0"));
+            .chain(self.zones.then_some("ZONE=m0"))
+            // Otherwise the nodes would inherit the registry's `old-history`.
+            .chain((self.origin > 0).then_some(self.waiver()));
         Ok(format!(
             "RUNTIME=process P2P_PORT_BASE={p2p} HTTP_PORT_BASE={http} RPC_PORT_BASE={rpc} NODE_REGISTRY_URL={urls} NODE_ENV={} {}",
             Vec::from_iter(of_nodes).join(","),
