@@ -123,7 +123,8 @@ impl Deployment {
                  keep,
              }| {
                 format!(
-                    " BACKUP_URL={} BACKUP_EVERY={every_seconds}s BACKUP_KEEP={keep}",
+                    " BACKUP_URL={} BACKUP_EVERY={every_seconds}s BACKUP_KEEP={keep} \
+                     WITHOUT=old-history",
                     super::world::ARCHIVE
                 )
             },

@@ -158,7 +158,13 @@ async fn lose_machine(world: &mut World, mut receipts: Vec<Acknowledged>) -> any
     receipts.push(host.shell.archive_transfer(&host.gateway).await?);
     wait::until("a complete backup", COMMAND, async || {
         host.shell.run("status --check").await?;
-        host.shell.run(&format!("backup verify {source}")).await
+        let verified = host.shell.json(&format!("backup verify {source}")).await?;
+
+        // With the waiver, both checks pass before the blocks that do exist are stored.
+        let history = &verified["old_history"];
+        let is_pending = history["given_up"] == true && history["stored"] == json!([]);
+        ensure!(!is_pending, "{history}");
+        Ok(())
     })
     .await?;
 
