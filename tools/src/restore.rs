@@ -36,12 +36,13 @@ mod trees;
 
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use axolotl_client::{
     options::{self, OutputArgs},
     output::{self, UsageError, quoted},
 };
 use axolotl_common::{Epoch, registry_api::MAX_SPARES};
+use axolotl_registry::store::{self, Store};
 use axolotl_settings::value;
 use clap::{Args, value_parser};
 
@@ -244,6 +245,7 @@ pub async fn run(
         mut report,
         recovery_to_request,
         old_blocks_to_deliver,
+        former_tls_port,
     } = match prepared {
         Ok(prepared) => prepared,
         Err(error) => return finish_repeated_restart(&args, &settings, error),
@@ -267,7 +269,9 @@ pub async fn run(
             }
             RestoreTarget::StoppedSite => {
                 settings::ensure_restored_file(&args.site, &settings.sources)?;
-                report.steps = start_steps(&args, &settings, report.new_epoch_after_restart)?;
+                let new_epoch = report.new_epoch_after_restart;
+                report.steps =
+                    start_steps(&args, &settings, new_epoch, former_tls_port.as_deref())?;
                 if !args.output.json {
                     steps::show("Restored, and started nothing.", true, &report.steps, false)?;
                 }
@@ -338,33 +342,44 @@ fn start_steps(
     args: &RestoreArgs,
     settings: &ProcessSettings,
     new_epoch: Option<Epoch>,
+    former_tls_port: Option<&str>,
 ) -> anyhow::Result<Vec<ManualStep>> {
-    if let Some(epoch) = new_epoch
-        && let Some(steps) = own_keys::start_steps(args, &settings.sources, epoch)?
-    {
-        return Ok(steps);
+    let home = args.site.home()?;
+    let start_registry = by_hand::start_registry(&home, &settings.sources, former_tls_port);
+
+    if let Some(epoch) = new_epoch {
+        let stored = Store::inspect(&store::directory(&home.join("registry")), Store::load)?;
+        let signed = stored.epoch_records.get(&epoch);
+        let signed = signed.context("the restored registry lacks the restart's record")?;
+        if let Some(steps) = own_keys::start_steps(args, &start_registry, &signed.record)? {
+            return Ok(steps);
+        }
     }
-    Ok(by_hand::start_site(&args.site.home()?, &settings.sources))
+    Ok(by_hand::start_site(&home, start_registry))
 }
 
-/// Prints the last steps of a restart again, if `error` only says that it is signed already, and its
-/// validators are on their own machines. Otherwise returns `error`.
+/// Prints the last steps of a restart again, if `error` only says that it is signed already, and the
+/// home still has the files for those steps. Otherwise returns `error`.
 fn finish_repeated_restart(
     args: &RestoreArgs,
     settings: &ProcessSettings,
     error: anyhow::Error,
 ) -> anyhow::Result<ExitCode> {
-    if let Some(AlreadyRestarted(restart)) = error.downcast_ref::<AlreadyRestarted>()
-        && let Some(start) =
-            own_keys::start_steps(args, &settings.sources, restart.created_timeline)?
-    {
-        steps::show(
-            &format!("Finished: {error}."),
-            !args.dry_run,
-            &start,
-            args.output.json,
-        )?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    Err(error)
+    let repeated = error.downcast_ref::<AlreadyRestarted>();
+    let Some(repeated) = repeated.filter(|_| args.no_start) else {
+        return Err(error);
+    };
+
+    let home = args.site.home()?;
+    let tls_port = repeated.former_tls_port.as_deref();
+    let start_registry = by_hand::start_registry(&home, &settings.sources, tls_port);
+    let start = match own_keys::start_steps(args, &start_registry, &repeated.record)? {
+        Some(start) => start,
+        None if repeated.has_validators_in_home => by_hand::start_site(&home, start_registry),
+        None => return Err(error),
+    };
+
+    let summary = format!("Finished: {error}.");
+    steps::show(&summary, !args.dry_run, &start, args.output.json)?;
+    Ok(ExitCode::SUCCESS)
 }

@@ -42,11 +42,13 @@ pub(super) fn start_registry(
 }
 
 /// Returns the step that starts a new validator, once the commands in `preparation` have put its
-/// data in place. On a chain with owners a node has no join token, and only needs the registry's CA.
+/// data in place. `first` is what the operator must do before that, as a clause of the instruction.
+/// On a chain with owners a node has no join token, and only needs the registry's CA.
 pub(super) fn start_validator(
     home: &ChainHome,
     label: &NodeId,
     has_owners: bool,
+    first: &str,
     preparation: Vec<String>,
 ) -> ManualStep {
     let (setting, file) = if has_owners {
@@ -56,27 +58,32 @@ pub(super) fn start_validator(
     };
 
     // Fetch this file first. It exists only once the registry runs, and until then the step must
-    // fail without a trace, so that it can be repeated.
+    // fail without a trace, so that it can be repeated. `scp` cannot overwrite a read-only copy.
     let source = remote_word(&home.join("registry").join(file));
-    let mut commands = vec![format!("scp -p {source} .")];
+    let mut commands = vec![
+        format!("scp -p {source} {file}.new"),
+        format!("mv -f {file}.new {file}"),
+    ];
     commands.extend(preparation);
     commands.push(format!("NODE_ID={label} {setting}={file} axolotl node"));
     ManualStep {
         instruction: format!(
-            "On the machine of {label}, export the node's other settings, and start it"
+            "On the machine of {label}, {first}export the node's other settings, and start it"
         ),
         commands,
     }
 }
 
 /// Returns the steps that start a site whose new validators were made in the home.
-pub(super) fn start_site(home: &ChainHome, sources: &SettingSources) -> Vec<ManualStep> {
-    let mut steps = vec![start_registry(home, sources, None)];
+pub(super) fn start_site(home: &ChainHome, start_registry: ManualStep) -> Vec<ManualStep> {
+    let mut steps = vec![start_registry];
     for label in home.nodes_with_chain() {
-        // `mkdir` fails on an old data directory, into which `scp` would mix the new one.
+        // `mkdir` fails on an old data directory, into which `scp` would mix the new one. The step
+        // does not move it itself: pasted again, it would replace the new validator by an old copy.
         let data = remote_word(&home.join(&format!("nodes/{label}/data")));
         let copy = vec!["mkdir -m 700 data".to_owned(), format!("scp -rp {data} .")];
-        steps.push(start_validator(home, &label, false, copy));
+        let first = "move any `data` from before this restart away, ";
+        steps.push(start_validator(home, &label, false, first, copy));
     }
 
     steps.push(ManualStep {
@@ -85,4 +92,34 @@ pub(super) fn start_site(home: &ChainHome, sources: &SettingSources) -> Vec<Manu
         commands: vec![format!("rm -r {}", word(&home.join("nodes")))],
     });
     steps
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn the_steps_name_the_saved_port_and_suit_a_machine_that_was_used_before() {
+        let directory = tempfile::tempdir().unwrap();
+        let home = ChainHome::new(Some(directory.path())).unwrap();
+        fs::create_dir_all(home.join("nodes/node1/data/blocks")).unwrap();
+
+        let registry = start_registry(&home, &SettingSources::default(), Some("7443"));
+        let steps = start_site(&home, registry);
+        assert!(
+            steps[0].commands[0].starts_with("TLS_PORT=7443 "),
+            "{steps:?}"
+        );
+        assert!(
+            steps[1].instruction.contains("move any `data`"),
+            "{steps:?}"
+        );
+        assert!(
+            steps[1].commands[0].ends_with(" join_token.new"),
+            "{steps:?}"
+        );
+        assert_eq!(steps[1].commands[1], "mv -f join_token.new join_token");
+    }
 }

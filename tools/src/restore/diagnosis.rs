@@ -16,6 +16,8 @@ use crate::{
 /// The code of a replica that cannot use etcd.
 const STORE_UNAVAILABLE: &str = "store_unavailable";
 const QUORUM_LOST: &str = "quorum_lost";
+/// The fences that a restore's own plan lifts.
+const LOST_REGISTRY: [&str; 3] = ["take_over_needed", "orphaned_data", "foreign_genesis"];
 
 /// What the registry reports of the chain's losses.
 #[derive(Default)]
@@ -30,7 +32,7 @@ impl Diagnosis {
         let summary = if self.repairs.is_empty() {
             "The registry runs, and reports no loss. `axolotl status --check` tests the rest."
         } else {
-            "No node's data is here, so there is no plan. These commands repair what is lost:"
+            "No node's data is here, so there is no plan. See to the following:"
         };
         steps::show(summary, false, &self.repairs, is_json)
     }
@@ -114,15 +116,27 @@ fn repairs(notices: &[Notice], has_disks: bool, chain_flag: &str) -> Vec<ManualS
                 commands: vec![format!("axolotl {arguments}")],
             });
         }
+
+        // A fence that no single command lifts says itself what is wrong.
+        let is_left_to_plan = has_disks && LOST_REGISTRY.contains(&notice.code.as_str());
+        if let Some(cause) = cause
+            && revive::is_fence(notice)
+            && !is_left_to_plan
+        {
+            steps.push(ManualStep {
+                instruction: format!("The registry reports: {cause}"),
+                commands: Vec::new(),
+            });
+        }
     }
     steps
 }
 
 /// Returns the warnings of a status, and a lost quorum as one more.
 fn notices_in(status: StatusResponse) -> Vec<Notice> {
-    // A recovery also waits while the nodes do not obey this registry. No loss is advised then.
-    let is_obeyed = revive::is_obeyed(&status);
-    let recovery = status.recovery.filter(|_| is_obeyed);
+    // A recovery also waits while the registry is fenced. No loss is advised then.
+    let is_fenced = status.warnings.iter().any(revive::is_fence);
+    let recovery = status.recovery.filter(|_| !is_fenced);
 
     let mut notices = status.warnings;
     notices.retain(|notice| notice.code != QUORUM_LOST);

@@ -19,14 +19,14 @@ use anyhow::{Context, bail, ensure};
 use axolotl_chain::{Chain, ChainEndSummary, GenesisState};
 use axolotl_client::output::UsageError;
 use axolotl_common::{
-    Epoch, Hash, Member, NodeId, SignedRecord,
+    Epoch, EpochRecord, Hash, Member, NodeId, SignedRecord,
     owners::{Endorsement, Owner, Ownership, SeatEntitlement, check_consent},
     recovery::{ChainRestartFault, check_restart},
 };
 use axolotl_files::{At, create_private_dir, write_atomic};
 use axolotl_genesis::read_validator;
+use axolotl_registry_core::stored::StoreContents;
 use axolotl_service::user_file;
-use axolotl_settings::SettingSources;
 use axolotl_storage::DiskAccess;
 
 use super::{
@@ -109,6 +109,11 @@ impl ExchangeDir {
         let name = format!("restart-{epoch}");
         let path = home.join(&name);
         Self { name, path }
+    }
+
+    /// Returns the epoch in the name of such a directory.
+    fn epoch_in(name: &str) -> Option<Epoch> {
+        name.strip_prefix("restart-")?.parse().ok().map(Epoch)
     }
 
     /// Returns a file as `scp` on another machine names it.
@@ -374,34 +379,77 @@ pub(super) async fn stage(
     Ok(create_private_dir(&staging.path().join("nodes"))?)
 }
 
-/// Returns the steps that start the site, if its restart into `epoch` was of this kind.
+/// Fails if the home has the signed record of a restart that is neither in `stored`, its registry's
+/// store, nor the one into `continued` that this run goes on with. Its validators may have applied
+/// it, so a second record could start a second chain.
+pub(super) fn ensure_no_other_record(
+    home: &ChainHome,
+    stored: Option<&StoreContents>,
+    continued: Option<Epoch>,
+) -> anyhow::Result<()> {
+    if !home.path().exists() {
+        return Ok(());
+    }
+
+    for entry in fs::read_dir(home.path()).at("list", home.path())? {
+        let name = entry.at("list", home.path())?.file_name();
+        let epoch = name.to_str().and_then(ExchangeDir::epoch_in);
+        let Some(epoch) = epoch.filter(|epoch| Some(*epoch) != continued) else {
+            continue;
+        };
+        let exchange = ExchangeDir::of(home, epoch);
+        let file = exchange.path.join(RECORD);
+        if !file.exists() {
+            continue;
+        }
+
+        let signed: SignedRecord = read_json(&file)?;
+        let in_store = stored.and_then(|stored| stored.epoch_records.get(&epoch));
+        ensure!(
+            in_store.is_some_and(|in_store| in_store.record == signed.record),
+            "there is an unfinished restart into epoch {epoch}, whose record is signed. Repeat the command that began it, or \
+             discard it with `rm -r {}`, and have its validators delete their data and every copy of the record",
+            word(&exchange.path)
+        );
+    }
+    Ok(())
+}
+
+/// Returns the steps that start the site, if its restart was of this kind. `stored` is the restart's
+/// record in the registry's store.
 pub(super) fn start_steps(
     args: &RestoreArgs,
-    sources: &SettingSources,
-    epoch: Epoch,
+    start_registry: &ManualStep,
+    stored: &EpochRecord,
 ) -> anyhow::Result<Option<Vec<ManualStep>>> {
     let home = args.site.home()?;
-    let exchange = ExchangeDir::of(&home, epoch);
+    let exchange = ExchangeDir::of(&home, stored.number);
     let record_file = exchange.path.join(RECORD);
-    if !args.no_start || !record_file.exists() {
+    let has_owners = stored.ownership.is_some();
+    let has_own_keys = has_owners || args.own_keys;
+    if !has_own_keys || !record_file.exists() {
         return Ok(None);
     }
 
+    // Validators that applied another record would start a chain that the registry does not know.
     let signed: SignedRecord = read_json(&record_file)?;
-    let has_owners = signed.record.ownership.is_some();
-    if !has_owners && !args.own_keys {
-        return Ok(None);
-    }
+    ensure!(
+        signed.record == *stored,
+        "{}: it is not the record with which the registry was restarted, so no validator may apply it; put that record back",
+        record_file.display()
+    );
 
     let name = &exchange.name;
-    let mut steps = vec![by_hand::start_registry(&home, sources, None)];
+    let mut steps = vec![start_registry.clone()];
     for member in &signed.record.members {
         let apply = vec![
             format!("scp {} {name}/", exchange.remote(RECORD)),
             format!("axolotl snapshot restart apply {name}/{RECORD}"),
         ];
         let label = &member.node_id;
-        steps.push(by_hand::start_validator(&home, label, has_owners, apply));
+        steps.push(by_hand::start_validator(
+            &home, label, has_owners, "", apply,
+        ));
     }
     Ok(Some(steps))
 }

@@ -67,6 +67,8 @@ pub(super) struct PreparedRestore {
     pub(super) recovery_to_request: Option<RecoveryDecision>,
     /// The older blocks to deliver once the chain runs.
     pub(super) old_blocks_to_deliver: Option<DeferredHistoryDelivery>,
+    /// The registry's `TLS_PORT` in the backup.
+    pub(super) former_tls_port: Option<String>,
 }
 
 impl From<RestoreReport> for PreparedRestore {
@@ -75,6 +77,7 @@ impl From<RestoreReport> for PreparedRestore {
             report,
             recovery_to_request: None,
             old_blocks_to_deliver: None,
+            former_tls_port: None,
         }
     }
 }
@@ -539,6 +542,7 @@ pub(super) async fn run(
     Ok(PreparedRestore {
         report,
         recovery_to_request: decision,
+        former_tls_port: restore.survey.former_tls_port(),
         old_blocks_to_deliver: history.map(|history| history.with_work_directory(work_dir)),
     })
 }

@@ -12,13 +12,15 @@ use anyhow::{Context, bail, ensure};
 use axolotl_archive::{ArchivedTimeline, TimelineId};
 use axolotl_chain::ChainEndSummary;
 use axolotl_client::output::{self, UsageError};
-use axolotl_common::{Epoch, Frontier, FrontierGap, Height, membership::MAX_EPOCH_STEP};
+use axolotl_common::{
+    Epoch, EpochRecord, Frontier, FrontierGap, Height, membership::MAX_EPOCH_STEP,
+};
 
 use super::{
     RestoreArgs,
     backup::{Backup, VerifiedBackupSpan},
     plan::{self, RestoreProcedure, SurvivingDisk},
-    repeat::{AlreadyRestarted, EarlierChainRestart, RequestedRestartBlock},
+    repeat::{AlreadyRestarted, EarlierChainRestart, RequestedRestartBlock, newest_restart_record},
     survey::{RestoreSurvey, knows_timeline},
     timeline::{self, TimelineSelector, timeline_of},
 };
@@ -491,7 +493,12 @@ fn plan_new_restore(
         chosen.last_final_height
     );
     let mut plan = restart_from(survey, &chosen.best_readable_head, base_height)?;
-    check_not_restarted(survey, &plan.last_kept_block, flags)?;
+    check_not_restarted(
+        survey,
+        &plan.last_kept_block,
+        &chosen.best_readable_head,
+        flags,
+    )?;
 
     // A restart must not undo a change of the authority key or of the chain's owners, so the block
     // that it starts from is compared with the newest known block. That block may be in the archive
@@ -576,20 +583,57 @@ fn choose_procedure(
     Ok(procedure)
 }
 
-/// Refuses a second restart from the block from which the site's registry has last restarted.
+/// Refuses to repeat the newest restart of the site's registry. `base` is the block from which the
+/// command would restart, and `head` the last block of its timeline.
 fn check_not_restarted(
     survey: &RestoreSurvey,
     base: &ChainEndSummary,
+    head: &ChainEndSummary,
     flags: ChainRestartFlags,
 ) -> anyhow::Result<()> {
-    let earlier = survey
-        .own_store()
-        .and_then(|stored| EarlierChainRestart::of_store(stored, base))
-        .filter(|restart| !flags.only_writes_files && !restart.is_abandoned_by(flags.timeline));
-    let Some(restart) = earlier else {
+    let stored = survey.own_store().filter(|_| !flags.only_writes_files);
+    let Some((stored, record)) = stored.zip(stored.and_then(newest_restart_record)) else {
         return Ok(());
     };
-    bail!(AlreadyRestarted(restart))
+    let site_copy = newest_in_site(survey).filter(|copy| knows_restart(survey, copy, record));
+
+    let from_same_block = EarlierChainRestart::of_store(stored, base)
+        .filter(|restart| !restart.is_abandoned_by(flags.timeline));
+
+    // The validators of `--no-start` run elsewhere, and their blocks reach the backup, so a repeated
+    // command finds a later base. Validators that have made blocks in the home have not left it.
+    let has_run_here = site_copy.is_some_and(|copy| copy.height > record.starts_after_height);
+    let has_continued_elsewhere =
+        flags.needs_new_validators && !has_run_here && knows_restart(survey, head, record);
+
+    let state_and_advice = if let Some(restart) = from_same_block {
+        format!(
+            "no later block was found; nothing was changed. If its validators are on other machines, start them there, or pass \
+             their data with --disk. {}",
+            restart.how_to_abandon()
+        )
+    } else if has_continued_elsewhere && flags.timeline.is_none() {
+        format!(
+            "has reached block {}; nothing was changed. Only if its validators are lost too, restart it again: add --timeline {}",
+            head.height,
+            head.timelines.current().first_epoch
+        )
+    } else {
+        return Ok(());
+    };
+
+    bail!(AlreadyRestarted {
+        record: record.clone(),
+        state_and_advice,
+        has_validators_in_home: site_copy.is_some(),
+        former_tls_port: survey.former_tls_port(),
+    })
+}
+
+/// Returns whether `record` is that of the newest restart that `copy` has gone through.
+fn knows_restart(survey: &RestoreSurvey, copy: &ChainEndSummary, record: &EpochRecord) -> bool {
+    EarlierChainRestart::of_copy(copy, &survey.registry_stores)
+        .is_some_and(|restart| restart.created_timeline == record.number)
 }
 
 /// Plans a restart from block `target` of the chain that ends at `best`. The caller sets the epoch.

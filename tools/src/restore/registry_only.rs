@@ -20,7 +20,7 @@ use axolotl_registry::{
     replica::witness,
     store::{self, Store},
 };
-use axolotl_registry_server::adopt::appointment_path;
+use axolotl_registry_server::adopt::{appointment_path, read_appointment};
 use axolotl_settings::{Role, SettingSources, saved::SavedSettings};
 use tokio::time::{sleep, timeout};
 
@@ -28,7 +28,7 @@ use self::source::{RegistryOrigin, RegistrySource};
 use super::{
     RestoreArgs, by_hand,
     pipeline::{self, OLD_SITE_QUESTION, SETTINGS_UNKNOWN},
-    revive::{self, RecoveryDecision, is_obeyed},
+    revive::{self, RecoveryDecision, is_fence, is_obeyed},
     settings,
     site::{self, LockedSite},
     steps::{self, ManualStep, word},
@@ -271,6 +271,27 @@ async fn wait_until_obeyed(registry: &RegistryClient) {
     }
 }
 
+fn no_quorum_message(startup: &StartupOptions) -> String {
+    format!(
+        "no quorum of validators obeys the registry. Start them, and repeat this command; if they run, or too many are lost, \
+         `{} --dry-run` says what to do",
+        startup.command("restore")
+    )
+}
+
+/// Fails unless the registry in `data_dir` has the appointment in `file`. A registry reads its
+/// appointment only when it starts.
+fn ensure_has_appointment(data_dir: &Path, file: &Path) -> anyhow::Result<()> {
+    let named: Appointment = read_json(file)?;
+    let installed = read_appointment(&appointment_path(data_dir))?;
+    ensure!(
+        installed.as_deref() == Some(&named),
+        "--appointment {}: the registry runs without this appointment; nothing was changed. Stop the registry, and repeat this command",
+        file.display()
+    );
+    Ok(())
+}
+
 /// Has the home's running registry take over, if it still waits for that.
 async fn take_over(
     args: &RestoreArgs,
@@ -289,6 +310,10 @@ async fn take_over(
          it, or restore into another --home"
     );
 
+    if let Some(file) = &args.authority_appointment_file {
+        ensure_has_appointment(&args.site.home()?.join("registry"), file)?;
+    }
+
     let status = registry.status().await?;
     if needs_take_over(&status) {
         if args.dry_run {
@@ -297,13 +322,16 @@ async fn take_over(
         }
         confirm_old_site_is_off(args)?;
         startup.note("Taking over; this needs a quorum of the validators …");
-    } else {
-        // A registry that has taken over is refused if yet another one has done so since. Repeating
+    } else if let Some(fence) = status.warnings.iter().find(|warning| is_fence(warning)) {
+        // A registry that has taken over is fenced if yet another one has done so since. Repeating
         // this command must not take the nodes back from that one.
-        ensure!(
-            is_obeyed(&status),
-            "the nodes refuse this registry, although it awaits no takeover; `axolotl status` says why"
+        bail!(
+            "this registry awaits no takeover, but must not act on the nodes: {}",
+            fence.message
         );
+    } else if !is_obeyed(&status) {
+        ensure!(!args.dry_run, no_quorum_message(startup));
+        startup.note("Waiting for a quorum of the validators …");
     }
 
     let decision = RecoveryDecision::take_over();
@@ -312,13 +340,42 @@ async fn take_over(
         outcome = obeyed => outcome.is_err(),
         Err(refusal) = decision.submit(startup, sources) => return Err(refusal),
     };
-    if has_timed_out {
-        bail!(
-            "the registry has not taken over. Start the validators, and repeat this command; if too many are lost, `{} --dry-run` \
-             says what to do",
-            startup.command("restore")
-        );
-    }
+    ensure!(!has_timed_out, no_quorum_message(startup));
+
     let summary = "The registry runs, and the nodes obey it.";
     steps::show(summary, !args.dry_run, &[], args.output.json)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn an_appointment_that_the_running_registry_lacks_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let (data_dir, named) = (directory.path(), directory.path().join("named.json"));
+        let write = |file: &Path, authority_generation| {
+            let appointment = Appointment {
+                authority_generation,
+                authority_key: axolotl_common::KeyPair::from_seed(&[1; 32]).public(),
+                approvals: Vec::new(),
+            };
+            fs::write(file, serde_json::to_vec(&appointment).unwrap()).unwrap();
+        };
+
+        write(&named, 2);
+        ensure_has_appointment(data_dir, &named).unwrap_err();
+
+        write(&appointment_path(data_dir), 1);
+        let refusal = ensure_has_appointment(data_dir, &named).unwrap_err();
+        assert!(
+            refusal.to_string().contains("Stop the registry"),
+            "{refusal}"
+        );
+
+        write(&appointment_path(data_dir), 2);
+        ensure_has_appointment(data_dir, &named).unwrap();
+    }
 }

@@ -8,7 +8,9 @@
 
 use axolotl_archive::TimelineId;
 use axolotl_chain::ChainEndSummary;
-use axolotl_common::{Epoch, Height, Timeline, TimelineAncestry, membership::RecordKind};
+use axolotl_common::{
+    Epoch, EpochRecord, Height, Timeline, TimelineAncestry, membership::RecordKind,
+};
 use axolotl_registry_core::stored::StoreContents;
 
 use super::timeline::TimelineSelector;
@@ -50,8 +52,7 @@ impl EarlierChainRestart {
     ///
     /// The store is the only trace of a restart whose validators are lost, or on other machines.
     pub(super) fn of_store(stored: &StoreContents, base: &ChainEndSummary) -> Option<Self> {
-        let mut records = stored.epoch_records.values().map(|signed| &signed.record);
-        let record = records.rfind(|record| record.kind == RecordKind::Restart)?;
+        let record = newest_restart_record(stored)?;
         let continues_from_base = record.lost_epoch_handover.as_ref()?.base_block_hash == base.hash;
         continues_from_base.then_some(Self {
             created_timeline: record.number,
@@ -83,16 +84,29 @@ impl EarlierChainRestart {
     }
 }
 
-/// The site's registry has restarted from the block that a command would restart from.
+/// Returns the record of the newest restart in a registry's store.
+pub(super) fn newest_restart_record(stored: &StoreContents) -> Option<&EpochRecord> {
+    let mut records = stored.epoch_records.values().map(|signed| &signed.record);
+    records.rfind(|record| record.kind == RecordKind::Restart)
+}
+
+/// The site's registry has made the restart that a command asks for.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "this site was already restarted from block {}, as timeline {}, and no later block was found; nothing was changed. If its \
-     validators are on other machines, start them there, or pass their data with --disk. {}",
-    .0.restarted_from_height,
-    .0.created_timeline,
-    .0.how_to_abandon()
+    "this site was already restarted from block {}, as timeline {}, and {state_and_advice}",
+    .record.starts_after_height,
+    .record.number
 )]
-pub(super) struct AlreadyRestarted(pub(super) EarlierChainRestart);
+pub(super) struct AlreadyRestarted {
+    /// The restart's record in the registry's store.
+    pub(super) record: EpochRecord,
+    /// How far the chain has got since, and how to restart it once more.
+    pub(super) state_and_advice: String,
+    /// Whether the home still has the validators that the restart has made.
+    pub(super) has_validators_in_home: bool,
+    /// The registry's `TLS_PORT` in the backup.
+    pub(super) former_tls_port: Option<String>,
+}
 
 /// The block from which a command asks to restart.
 pub(super) struct RequestedRestartBlock {

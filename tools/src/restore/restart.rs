@@ -22,6 +22,7 @@ use super::{
     chain::ChainInputs,
     history::{DeferredHistory, ReadableHistorySources},
     new_site::{NewSite, RestartRecordSigner},
+    own_keys,
     pipeline::PlannedRestore,
     settings,
 };
@@ -51,6 +52,12 @@ pub(super) async fn check(restore: &PlannedRestore<'_>) -> anyhow::Result<()> {
     let survey = &restore.survey;
     if !restore.validators_make_own_keys() {
         check_has_no_owners(&restore.plan.last_kept_block)?;
+    }
+
+    if let Some(home) = restore.site.home() {
+        let new_epoch = restore.plan.new_epoch;
+        let continued = new_epoch.filter(|_| restore.validators_make_own_keys());
+        own_keys::ensure_no_other_record(home, survey.own_store(), continued)?;
     }
 
     let running_validator = survey

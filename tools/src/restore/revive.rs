@@ -11,12 +11,14 @@ use axolotl_common::{
     Appointment, Approval, Hash, Height, PublicKey,
     genesis::GenesisDocument,
     owners::Ownership,
-    registry_api::{RecoverRequest, RecoveryPhase, StatusResponse},
+    registry_api::{Notice, RecoverRequest, RecoveryPhase, StatusResponse},
 };
 use axolotl_files::create_private_dir;
 use axolotl_registry::backup::Contents;
+use axolotl_registry_core::types::reason::RegistryFenceReason;
 use axolotl_settings::SettingSources;
 use serde_json::json;
+use strum::VariantNames;
 use tokio::time::{Instant, sleep};
 
 use super::{
@@ -185,10 +187,18 @@ pub(super) fn stage_saved_registry(
     )
 }
 
-/// Returns whether a registry neither awaits its takeover, nor is refused by the nodes.
+/// Returns whether a warning is a fence: a reason why the registry must not act on the nodes.
+pub(super) fn is_fence(warning: &Notice) -> bool {
+    RegistryFenceReason::VARIANTS.contains(&warning.code.as_str())
+}
+
+/// Returns whether a quorum of validators follows the registry.
+///
+/// The absence of fences does not show that: `take_over_needed` clears once the takeover is granted,
+/// and only a validator that runs can refuse a registry.
 pub(super) fn is_obeyed(status: &StatusResponse) -> bool {
-    let mut warnings = status.warnings.iter();
-    !needs_take_over(status) && !warnings.any(|warning| warning.code == "refused")
+    let is_fenced = status.warnings.iter().any(is_fence);
+    !is_fenced && status.recovery.is_none() && status.is_consensus_possible
 }
 
 /// A takeover or forced recovery that the operator has consented to. The registry waits

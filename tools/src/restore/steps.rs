@@ -34,6 +34,11 @@ pub(super) fn remote_word(path: &Path) -> String {
 pub(super) fn text(steps: &[ManualStep]) -> String {
     let mut text = String::new();
     for (step, number) in steps.iter().zip(1..) {
+        if step.commands.is_empty() {
+            text += &format!("{number}. {}.\n\n", step.instruction);
+            continue;
+        }
+
         // A shell runs all pasted lines. Without `&&`, a node would start on its old data after a
         // failed copy.
         let commands = step.commands.join(" &&\n    ");

@@ -330,6 +330,12 @@ impl RestoreSurvey {
         self.backup.as_ref()?.registry_backup.as_ref()
     }
 
+    /// Returns the registry's `TLS_PORT` in the backup. The nodes look for the registry there.
+    pub(super) fn former_tls_port(&self) -> Option<String> {
+        let saved = self.backup.as_ref()?.settings()?;
+        Some(saved.get(Role::Registry, "TLS_PORT")?.value.clone())
+    }
+
     /// Returns the store of the site's registry.
     pub(super) fn own_store(&self) -> Option<&StoreContents> {
         self.registry_stores

@@ -1,4 +1,35 @@
+use axolotl_common::registry_api::RecoveryStatus;
+use serde_json::json;
+
 use super::*;
+
+const FENCES: [&str; 7] = [
+    "refused",
+    "old_store",
+    "forked",
+    "old_copy",
+    "no_lease",
+    "cut_off",
+    "take_over_needed",
+];
+
+/// Returns the status of a registry with a quorum, and with these warnings.
+fn status_with(codes: &[&str]) -> StatusResponse {
+    let warnings = Vec::from_iter(codes.iter().map(|code| Notice::new(code, "a cause")));
+    serde_json::from_value(json!({
+        "total_nodes": 4, "healthy_nodes": 4, "min_nodes": 2, "max_nodes": 10, "target_nodes": 4, "consensus_possible": true,
+        "scale_threshold": 2, "quorum": 3, "epoch": 0, "height": 9, "registration": "token", "chain_id": 7, "warnings": warnings,
+        "conditions": [], "plan": [], "decisions": [], "nodes": {},
+    })).unwrap()
+}
+
+/// Returns what the dry run prints for a lost quorum with these warnings.
+fn advice_without_quorum(codes: &[&str]) -> String {
+    let mut status = status_with(codes);
+    status.is_consensus_possible = false;
+    status.recovery = Some(RecoveryStatus::default());
+    steps::text(&repairs(&notices_in(status), false, ""))
+}
 
 fn first_command(code: &str, has_disks: bool) -> Option<String> {
     let steps = repairs(&[Notice::new(code, "a cause")], has_disks, " --docker");
@@ -28,4 +59,34 @@ fn each_loss_that_no_restore_repairs_has_its_command() {
 fn no_data_loss_is_advised_where_the_plan_may_lose_less() {
     assert_eq!(first_command("quorum_lost", true), None);
     assert!(first_command("history_missing", true).is_some());
+}
+
+#[test]
+fn a_fence_is_reported_in_its_own_words_and_no_data_loss_is_advised_under_it() {
+    assert!(advice_without_quorum(&[]).contains("recover --accept-data-loss"));
+
+    for fence in FENCES {
+        let advice = advice_without_quorum(&[fence, QUORUM_LOST]);
+        assert!(
+            advice.starts_with("1. The registry reports: a cause."),
+            "{fence}: {advice}"
+        );
+        assert!(!advice.contains("--accept-data-loss"), "{fence}: {advice}");
+    }
+}
+
+#[test]
+fn only_a_registry_with_a_quorum_and_without_fence_or_recovery_is_obeyed() {
+    assert!(revive::is_obeyed(&status_with(&["backup_lagging"])));
+    for fence in FENCES {
+        assert!(!revive::is_obeyed(&status_with(&[fence])), "{fence}");
+    }
+
+    let mut without_validators = status_with(&[]);
+    without_validators.is_consensus_possible = false;
+    assert!(!revive::is_obeyed(&without_validators));
+
+    let mut taking_over = status_with(&[]);
+    taking_over.recovery = Some(RecoveryStatus::default());
+    assert!(!revive::is_obeyed(&taking_over));
 }

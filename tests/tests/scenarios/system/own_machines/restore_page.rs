@@ -56,6 +56,27 @@ async fn type_in(machines: &Machines, command: &str) -> anyhow::Result<(String, 
     Ok((printed.to_owned(), false))
 }
 
+/// Types a command on the registry's machine, which must fail and name `cause`.
+async fn refuses(machines: &Machines, command: &str, cause: &str) -> anyhow::Result<()> {
+    let refusal = machines.run(REGISTRY, command).await.err();
+    let refusal = format!(
+        "{:#}",
+        refusal.with_context(|| format!("not refused: {command}"))?
+    );
+    ensure!(refusal.contains(cause), "{refusal}");
+    Ok(())
+}
+
+/// Checks that no variant of a command signs another record beside the one that awaits approvals.
+async fn signs_no_second_record(machines: &Machines, command: &str) -> anyhow::Result<()> {
+    let other_epoch = format!("{} --epoch 200", command.trim_end());
+    refuses(machines, &other_epoch, "whose record is signed").await?;
+    machines
+        .run(REGISTRY, "test ! -e axolotl/restart-200")
+        .await
+        .map(drop)
+}
+
 /// Pastes a printed step where its instruction says. `approver` is the machine of the owner whose turn it is.
 async fn paste(
     machines: &mut Machines,
@@ -101,6 +122,10 @@ async fn restore(machines: &mut Machines, command: &str) -> anyhow::Result<u8> {
                 printed_steps(&again) == printed_steps(&output),
                 "{output}{again}"
             );
+        }
+
+        if run == 2 && output.contains("approve-restart") {
+            signs_no_second_record(machines, command).await?;
         }
 
         for (instruction, script) in printed_steps(&output) {
@@ -217,18 +242,11 @@ async fn a_lost_registry_returns_from_a_backup_or_its_key() -> anyhow::Result<()
     // No second store is made beside a registry that lives, and none without consent.
     let command = block("The registry was lost", "from a backup")?;
     let elsewhere = command.replace("--home ~/axolotl", "--home ~/other");
-    let refusal = machines.run(REGISTRY, &elsewhere).await.err();
-    let refusal = format!("{:#}", refusal.context("restored beside a live registry")?);
-    ensure!(refusal.contains("is alive"), "{refusal}");
+    refuses(&machines, &elsewhere, "is alive").await?;
 
     lose_registry(&mut machines).await?;
     let unconfirmed = command.replace(" --old-site-is-off", "");
-    let refusal = machines.run(REGISTRY, &unconfirmed).await.err();
-    let refusal = format!("{:#}", refusal.context("restored without consent")?);
-    ensure!(
-        refusal.contains("confirm with --old-site-is-off"),
-        "{refusal}"
-    );
+    refuses(&machines, &unconfirmed, "confirm with --old-site-is-off").await?;
     machines.run(REGISTRY, "test ! -e axolotl/registry").await?;
     restores_registry(&mut machines, "from a backup").await?;
 
@@ -242,6 +260,9 @@ async fn a_lost_registry_returns_from_a_backup_or_its_key() -> anyhow::Result<()
     let advice =
         "axolotl restore --dry-run --home ~/axolotl | grep 'axolotl recover --accept-data-loss'";
     machines.until(REGISTRY, advice, READY).await?;
+    let repeat = block("The registry was lost", "from the key")?;
+    let repeat = format!("{} --timeout 2s", repeat.trim_end());
+    refuses(&machines, &repeat, "no quorum of validators obeys").await?;
     machines.finish().await
 }
 
@@ -267,5 +288,22 @@ async fn a_lost_site_restarts_with_moved_keys_or_with_its_own() -> anyhow::Resul
     let runs = restarts_lost_site(&mut machines, "registry", title).await?;
     ensure!(runs == 2, "{runs} runs");
     wait_for(&machines, "node4", Role::Validator, READY).await?;
+
+    // Once the backup has blocks of the new validators, a repetition finds a later block to restart from.
+    let command = block(title, "restart")?;
+    let repeat = format!(
+        "axolotl backup SOURCE --password-file backup.pass --data-dir axolotl/registry >&2 &&\n{} >repeat.out && grep 'has reached block' repeat.out",
+        command.trim_end()
+    );
+    let summary = machines.until(REGISTRY, &repeat, READY).await?;
+    ensure!(summary.contains("add --timeline"), "{summary}");
+    machines
+        .run(REGISTRY, "grep -q NODE_ID=node4 repeat.out")
+        .await?;
+
+    // A record that is not the registry's is handed to no validator.
+    let swap = "cd axolotl/restart-* && jq '.record.members |= reverse' restart.json >other && mv other restart.json";
+    machines.run(REGISTRY, swap).await?;
+    refuses(&machines, &command, "no validator may apply it").await?;
     machines.finish().await
 }
