@@ -476,6 +476,9 @@ pub(super) async fn run(
         history_sources,
     };
 
+    let needs_staging = restore.is_restart() || restore.restores_registry();
+    let needs_settings = needs_staging || !is_registry_running;
+
     let mut report = RestoreReport::new(
         &restore.survey,
         &restore.plan,
@@ -483,7 +486,7 @@ pub(super) async fn run(
         restore.consent_flags(),
     );
     let (old_history_plan, old_history) =
-        Box::pin(old_history::plan(&restore, is_registry_running)).await?;
+        Box::pin(old_history::plan(&restore, !needs_settings)).await?;
     report.old_history = old_history_plan;
     report.show(args.output.json)?;
 
@@ -497,8 +500,6 @@ pub(super) async fn run(
 
     // Run every check that changes nothing. The chain's settings must be known, unless the registry
     // is running and is not being replaced: such a registry keeps the settings that it has.
-    let needs_staging = restore.is_restart() || restore.restores_registry();
-    let needs_settings = needs_staging || !is_registry_running;
     ensure!(
         are_settings_known || !needs_settings,
         UsageError(SETTINGS_UNKNOWN.to_owned())
