@@ -90,6 +90,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "read only after its password authenticated it",
     ),
     (
+        "tools/src/backup/old_history/settings.rs",
+        "read only after its password authenticated it",
+    ),
+    (
         "tools/src/backup/inspect.rs",
         "read only after its password authenticated it",
     ),
