@@ -23,6 +23,7 @@ use axolotl_service::{backup_url::BackupUrl, password::Password};
 use axolotl_settings::{Role, SettingFinding, SettingProblem, SettingSources, Values};
 use clap::Args;
 
+use super::single::CLEAR;
 use crate::snapshot::genesis_of;
 
 /// The secrets of a backup.
