@@ -29,7 +29,6 @@ pub(crate) enum Holds {
 #[derive(Debug)]
 pub(crate) struct WrittenBackup {
     pub(crate) path: String,
-    pub(crate) oldest_block: Height,
     pub(crate) height: Height,
 }
 
@@ -123,7 +122,6 @@ pub(crate) async fn write(
 
     Ok(WrittenBackup {
         path: name,
-        oldest_block: contents.oldest_block(),
         height: contents.height,
     })
 }
