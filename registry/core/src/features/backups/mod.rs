@@ -391,7 +391,7 @@ pub(crate) fn note_progress(
             .and(progress.archive_identity);
         match working_archive {
             Some(archive) if progress.is_from_limited_token => {
-                cluster.backups.remember_if_room(archive, out);;
+                cluster.backups.remember_if_room(archive, out);
             }
             Some(archive) => cluster.backups.remember(archive, out),
             None => {}
