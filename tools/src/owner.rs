@@ -514,7 +514,7 @@ async fn approve_restart(args: &ApproveRestartArgs) -> anyhow::Result<()> {
     }
     let names: Vec<String> = approving.iter().map(ToString::to_string).collect();
     output::print(&format!(
-        "Approved by {}. `axolotl snapshot restart apply` needs the owners of more than two thirds of the seats.\n",
+        "Approved by {}. That is enough if they hold more than two thirds of the seats, which `axolotl restore` and `axolotl snapshot restart apply` check.\n",
         names.join(", ")
     ))
 }

@@ -16,7 +16,7 @@ fn settings_file(home: &ChainHome) -> PathBuf {
     home.join(RESTORED).join("axolotl.toml")
 }
 
-/// Returns the step that starts the home's registry. Listeners are not among the restored settings,
+/// Returns the step that starts the home's registry. The restored settings may lack the listeners,
 /// so the command names the port: that of `sources`, or else `former_tls_port`.
 pub(super) fn start_registry(
     home: &ChainHome,
@@ -43,7 +43,8 @@ pub(super) fn start_registry(
 
 /// Returns the step that starts a new validator, once the commands in `preparation` have put its
 /// data in place. `first` is what the operator must do before that, as a clause of the instruction.
-/// On a chain with owners a node has no join token, and only needs the registry's CA.
+/// On a chain with owners a node has no join token, and only needs the registry's CA. A node has no
+/// `CA_FILE`, so that CA takes the place of the system's.
 pub(super) fn start_validator(
     home: &ChainHome,
     label: &NodeId,
@@ -52,7 +53,7 @@ pub(super) fn start_validator(
     preparation: Vec<String>,
 ) -> ManualStep {
     let (setting, file) = if has_owners {
-        ("CA_FILE", "ca.pem")
+        ("SSL_CERT_FILE", "ca.pem")
     } else {
         ("JOIN_TOKEN_FILE", "join_token")
     };
@@ -68,7 +69,8 @@ pub(super) fn start_validator(
     commands.push(format!("NODE_ID={label} {setting}={file} axolotl node"));
     ManualStep {
         instruction: format!(
-            "On the machine of {label}, {first}export the node's other settings, and start it"
+            "On the machine of {label}, {first}export the node's other settings, and start it. Set RPC_TOKEN_FILE as before: \
+             without it, a node of a real chain answers only its own machine"
         ),
         commands,
     }

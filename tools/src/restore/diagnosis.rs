@@ -16,6 +16,8 @@ use crate::{
 /// The code of a replica that cannot use etcd.
 const STORE_UNAVAILABLE: &str = "store_unavailable";
 const QUORUM_LOST: &str = "quorum_lost";
+/// A lost quorum of which no validator responds. The registry has no code of its own for it.
+const NO_SURVIVOR: &str = "no_survivor";
 /// The fences that a restore's own plan lifts.
 const LOST_REGISTRY: [&str; 3] = ["take_over_needed", "orphaned_data", "foreign_genesis"];
 
@@ -78,6 +80,17 @@ fn remedies(notice: &Notice, has_disks: bool, chain_flag: &str) -> Vec<(&'static
         ],
         "store_lost_writes" => vec![("Confirm the store", on_chain("registry take-over"))],
         _ if has_disks => Vec::new(),
+        NO_SURVIVOR => vec![
+            (
+                "Start the validators that can return. If none can, stop this registry and all nodes, move the registry's \
+                 directory to `registry` in the --home, and restart the chain",
+                restore("--no-start --dry-run"),
+            ),
+            (
+                "Only if some return, but too few for the chain to recover by itself, continue from those instead",
+                on_chain("recover --accept-data-loss"),
+            ),
+        ],
         QUORUM_LOST => vec![
             (
                 "Start the validators that can return, or add standbys, and the chain recovers by itself. Only as a last resort, \
@@ -140,7 +153,14 @@ fn notices_in(status: StatusResponse) -> Vec<Notice> {
 
     let mut notices = status.warnings;
     notices.retain(|notice| notice.code != QUORUM_LOST);
-    notices.extend(recovery.map(|recovery| Notice::new(QUORUM_LOST, recovery.summary.message)));
+    notices.extend(recovery.map(|recovery| {
+        let code = if recovery.survivor_count == 0 {
+            NO_SURVIVOR
+        } else {
+            QUORUM_LOST
+        };
+        Notice::new(code, recovery.summary.message)
+    }));
     notices
 }
 

@@ -193,7 +193,10 @@ impl ExchangeDir {
         ];
 
         if let Some(owner) = seat.owner {
-            instruction += &format!(", which {} endorses", owner.name);
+            instruction += &format!(
+                ", which {} endorses; a restart needs no `owner submit`",
+                owner.name
+            );
             commands.push(format!(
                 r#"axolotl owner endorse "$(cat {name}/{label}.txt)" --key owner.key --genesis {name}/{GENESIS} --out {name}/{label}.json"#
             ));

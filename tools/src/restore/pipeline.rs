@@ -195,14 +195,19 @@ impl PlannedRestore<'_> {
     /// Fails if there is a sign that the chain still runs outside this site: a node answers, or an
     /// archive grows.
     pub(super) async fn ensure_chain_runs_nowhere_else(&self) -> anyhow::Result<()> {
+        self.ensure_no_node_answers().await?;
+        self.ensure_archives_are_idle().await
+    }
+
+    /// Fails if a node of the chain runs outside this site.
+    async fn ensure_no_node_answers(&self) -> anyhow::Result<()> {
         old_site::ensure_no_survivors(
             self.plan.last_kept_block.genesis_hash,
             &self.args.old_node_rpc_urls,
             &self.outside_rpc_addresses(),
             self.site.home(),
         )
-        .await?;
-        self.ensure_archives_are_idle().await
+        .await
     }
 
     /// Fails if an archive of the chain is still being written.
@@ -500,10 +505,12 @@ pub(super) async fn run(
 
     // Run every check that changes nothing. The chain's settings must be known, unless the registry
     // is running and is not being replaced: such a registry keeps the settings that it has.
-    ensure!(
-        are_settings_known || !needs_settings,
-        UsageError(SETTINGS_UNKNOWN.to_owned())
-    );
+    let lacks_settings = needs_settings && !are_settings_known;
+    if lacks_settings && restore.plan.procedure.may_lose_blocks() {
+        // Nodes that still run make the whole plan wrong, so report them before the settings.
+        restore.ensure_no_node_answers().await?;
+    }
+    ensure!(!lacks_settings, UsageError(SETTINGS_UNKNOWN.to_owned()));
     restore.check(&provisional_settings).await?;
     let decision = RecoveryDecision::of(&restore)?;
     if args.dry_run {

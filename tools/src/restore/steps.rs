@@ -27,7 +27,7 @@ pub(super) fn word(path: &Path) -> String {
 
 /// Returns a path of this machine as `scp` on another machine names it.
 pub(super) fn remote_word(path: &Path) -> String {
-    format!("\"$REGISTRY_HOST\":{}", word(path))
+    format!("\"$COORDINATOR\":{}", word(path))
 }
 
 /// Renders steps as a numbered list.
@@ -45,8 +45,8 @@ pub(super) fn text(steps: &[ManualStep]) -> String {
         text += &format!("{number}. {}:\n\n    {commands}\n\n", step.instruction);
     }
 
-    if text.contains("$REGISTRY_HOST") {
-        text += "On other machines, work in the node's directory, and export REGISTRY_HOST as this machine's address. Any \
+    if text.contains("$COORDINATOR") {
+        text += "On other machines, work in the node's directory, and export COORDINATOR as this machine's address. Any \
                  authenticated channel can replace scp.\n";
     }
     text

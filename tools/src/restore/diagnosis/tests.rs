@@ -56,6 +56,20 @@ fn each_loss_that_no_restore_repairs_has_its_command() {
 }
 
 #[test]
+fn a_restart_is_advised_first_only_if_no_validator_responds() {
+    for (survivor_count, command) in [(0, "axolotl restore "), (1, "axolotl recover ")] {
+        let mut status = status_with(&[]);
+        status.recovery = Some(RecoveryStatus {
+            survivor_count,
+            ..RecoveryStatus::default()
+        });
+
+        let steps = repairs(&notices_in(status), false, "");
+        assert!(steps[0].commands[0].starts_with(command), "{steps:?}");
+    }
+}
+
+#[test]
 fn no_data_loss_is_advised_where_the_plan_may_lose_less() {
     assert_eq!(first_command("quorum_lost", true), None);
     assert!(first_command("history_missing", true).is_some());

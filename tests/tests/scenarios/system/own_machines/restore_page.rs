@@ -99,7 +99,10 @@ async fn paste(
     } else if let Some(rest) = instruction.strip_prefix("On the machine of node") {
         let machine = rest.split(',').next().context("no label")?.parse()?;
         if script.trim_end().ends_with("axolotl node") {
-            machines.start(machine, &with_settings)?;
+            // A new machine has no CA among its settings, so the step itself must name it.
+            let start =
+                format!("{settings}{MEMBER_SETTINGS}\nunset CA_FILE SSL_CERT_FILE\n{script}");
+            machines.start(machine, &start)?;
             machines.until(machine, "axolotl health", READY).await?;
         } else {
             machines.run(machine, &with_settings).await?;
