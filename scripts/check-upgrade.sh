@@ -25,7 +25,7 @@ It exits with 1, and prints the cause and the end of each log, unless:
   - Each program continues the archive with packs and base snapshots, and expires the other's bases.
   - Both programs verify the archive as each has left it. OLD restores the one that NEW has left,
     and both restore the last one, with every receipt.
-  - OLD verifies, restores and continues an archive that a single `backup` of NEW has begun.
+  - OLD verifies, restores and continues an archive that a single `backup` of NEW has started.
   - With `--real public` from 0.7, NEW's `upgrade` first refuses a small chain whose gateway is
     open, and upgrades it with WITHOUT=tokens.
 

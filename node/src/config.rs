@@ -463,7 +463,7 @@ impl Service for NodeArgs {
             Some(StateHistoryArg(kept)) => Some(kept),
             None if self.without.has(Waiver::Setting("STATE_HISTORY")) => None,
             None => history::saved_state_history(&self.data_dir).unwrap_or_else(|why| {
-                faults.add(format!("{why}; set STATE_HISTORY again"));
+                faults.add(format!("{why:#}; set STATE_HISTORY again"));
                 None
             }),
         };

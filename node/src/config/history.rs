@@ -2,6 +2,7 @@
 
 use std::{path::Path, str::FromStr, time::Duration};
 
+use anyhow::anyhow;
 use axolotl_chain::{MIN_RETAINED_BLOCKS, MIN_STATE_BLOCKS, StateHistoryRetention};
 use axolotl_files::{FileError, read_if_exists, remove_if_exists, write_atomic};
 use axolotl_service::user_file;
@@ -23,23 +24,19 @@ const MAX_STATE_HISTORY_BYTES: u64 = 64;
 /// use this value, because pruned state does not come back.
 pub(super) fn saved_state_history(
     data_dir: &Path,
-) -> Result<Option<StateHistoryRetention>, String> {
+) -> anyhow::Result<Option<StateHistoryRetention>> {
     let file = data_dir.join(STATE_HISTORY_FILE);
     // Opening a directory that cannot be entered fails later, with better advice.
     if !file.exists() {
         return Ok(None);
     }
 
-    let bytes =
-        read_if_exists(&file, MAX_STATE_HISTORY_BYTES).map_err(|error| error.to_string())?;
-    let bytes = bytes.unwrap_or_default();
-    match String::from_utf8_lossy(&bytes)
+    let bytes = read_if_exists(&file, MAX_STATE_HISTORY_BYTES)?.unwrap_or_default();
+    let StateHistoryArg(kept) = String::from_utf8_lossy(&bytes)
         .trim()
         .parse::<StateHistoryArg>()
-    {
-        Ok(StateHistoryArg(kept)) => Ok(Some(kept)),
-        Err(why) => Err(format!("{}: {why}", file.display())),
-    }
+        .map_err(|why| anyhow!("{}: {why}", file.display()))?;
+    Ok(Some(kept))
 }
 
 /// What a node keeps for clients' lookups. The defaults of unset fields depend on the genesis,
@@ -65,7 +62,7 @@ impl LookupSettings {
     /// Saves `STATE_HISTORY` for [`saved_state_history`]. The caller must have locked the directory.
     pub(crate) fn save_state_history(self, data_dir: &Path) -> Result<(), FileError> {
         // A node must start on a full disk, so write only a change.
-        if saved_state_history(data_dir) == Ok(self.state_history) {
+        if saved_state_history(data_dir).is_ok_and(|saved| saved == self.state_history) {
             return Ok(());
         }
 

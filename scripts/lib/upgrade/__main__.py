@@ -67,14 +67,14 @@ class Run:
         self.await_archive(target, Listing.of(left.path))
         return left
 
-    def switch_archive(self, running: Release, begun: Copy) -> Copy:
+    def switch_archive(self, running: Release, seeded: Copy) -> Copy:
         """Makes the registry continue another archive. Returns the one that it leaves."""
         with self.step(f"Make the {running.name} program continue the archive of that single run", running):
             left = self.stop_archiving(running)
-            self.site.archive_name = begun.original.name
+            self.site.archive_name = seeded.original.name
             self.site.start_registry(running)
 
-        self.await_archive(running, Listing.of(begun.path))
+        self.await_archive(running, Listing.of(seeded.path))
         return left
 
     def finish(self, running: Release) -> Copy:
@@ -157,14 +157,14 @@ def upgrade_and_roll_back(site: Site, load: Load, old: Release, new: Release) ->
     run.start(old)
     run.move(old, new)
     say("The new program begins another archive with a single run")
-    begun = archive.begin_with_single_run(site, new, list(load.receipts))
+    seeded = archive.begin_with_single_run(site, new, list(load.receipts))
 
     # The rollback takes the same order, so that each process also meets the opposite mix.
     before_rollback = run.move(new, old)
-    after_rollback = run.switch_archive(old, begun)
+    after_rollback = run.switch_archive(old, seeded)
     continued = run.finish(old)
 
-    for copy, restorers in [(before_rollback, [old]), (after_rollback, [old, new]), (begun, [old]), (continued, [old])]:
+    for copy, restorers in [(before_rollback, [old]), (after_rollback, [old, new]), (seeded, [old]), (continued, [old])]:
         subject = f"`{copy.original.name}` as the {copy.writer.name} program has left it"
         for release in (old, new):
             say(f"The {release.name} program verifies {subject}")

@@ -32,7 +32,7 @@ def require_choice(chain: Chain, old: Release, new: Release) -> None:
         require(REFUSAL in str(error), f"the upgrade of an open site failed for another reason: {error}")
     else:
         raise MeasurementError("the new program has upgraded an open site without a choice")
-    require("upgrade" not in status(), "the refused upgrade has begun")
+    require("upgrade" not in status(), "the refused upgrade has started")
 
     run(new, *upgrade, settings={"WITHOUT": "tokens"})
     require("upgrade" in status(), "the choice has not let the upgrade begin")

@@ -86,6 +86,10 @@ const EXCEPT: &[(&str, &str)] = &[
         "only cuts the result out of a bounded file; `receipt-proof` covers that",
     ),
     (
+        "tools/src/status/gateway.rs",
+        "two lists from the operator's own gateway, which a command prints",
+    ),
+    (
         "tools/src/restore/backup.rs",
         "read only after its password authenticated it",
     ),

@@ -180,6 +180,7 @@ const PACKAGES: [(&str, &[&str]); 48] = [
         "gateway",
         &[
             "common",
+            "files",
             "jsonrpc",
             "metrics",
             "old-chain",
@@ -204,7 +205,7 @@ const PACKAGES: [(&str, &[&str]); 48] = [
         &["common", "files", "ledger", "metrics", "storage"],
     ),
     ("node/txpool", &["common", "ledger", "metrics", "shares"]),
-    ("node/network", &["common", "metrics"]),
+    ("node/network", &["common", "files", "metrics"]),
     ("node/network/timer", &[]),
     (
         "node/rpc",

@@ -15,7 +15,7 @@ const SENTENCES: [Exception; 1] = [(
     "revm's trait",
 )];
 
-const LOOKS: [Exception; 5] = [
+const LOOKS: [Exception; 6] = [
     (
         "gateway/src/reply.rs",
         "text.ends_with(b",
@@ -40,6 +40,11 @@ const LOOKS: [Exception; 5] = [
         "registry/docker/src/create.rs",
         "message.contains(&format!",
         "the Docker engine names the port in its text only",
+    ),
+    (
+        "tools/src/up/docker/volume_access.rs",
+        "cause.contains(message)",
+        "`docker cp` has one exit code for every failure",
     ),
 ];
 

@@ -45,7 +45,8 @@ pub(super) fn text(steps: &[ManualStep]) -> String {
         text += &format!("{number}. {}:\n\n    {commands}\n\n", step.instruction);
     }
 
-    if text.contains("$COORDINATOR") {
+    let mut commands = steps.iter().flat_map(|step| &step.commands);
+    if commands.any(|command| command.contains("$COORDINATOR")) {
         text += "On other machines, work in the node's directory, and export COORDINATOR as this machine's address. Any \
                  authenticated channel can replace scp.\n";
     }

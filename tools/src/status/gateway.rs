@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use anyhow::{anyhow, ensure};
 use axolotl_client::{
     http::{client_with_token, describe_error, get_local},
     registry::{RegistryClient, RegistryRefusal},
@@ -198,7 +199,7 @@ impl GatewayStatus {
             GatewayState::Unreachable => Ok(GatewaySelfStatus::default()),
             _ => fetch_self_status(http, url).await,
         };
-        let warnings_error = fetched.as_ref().err().cloned();
+        let warnings_error = fetched.as_ref().err().map(ToString::to_string);
         let self_status = fetched.unwrap_or_default();
 
         Self {
@@ -242,19 +243,17 @@ impl fmt::Display for GatewayStatus {
 }
 
 /// Returns a gateway's `GET /status`, or why the gateway did not give it.
-async fn fetch_self_status(http: &Client, url: &str) -> Result<GatewaySelfStatus, String> {
-    let describe = |error: reqwest::Error| describe_error(&error.without_url());
+async fn fetch_self_status(http: &Client, url: &str) -> anyhow::Result<GatewaySelfStatus> {
+    let describe = |error: reqwest::Error| anyhow!(describe_error(&error.without_url()));
     let request = http.get(format!("{url}/status"));
     let response = request.send().await.map_err(describe)?;
 
     let code = response.status();
-    if code == StatusCode::UNAUTHORIZED {
-        let remedy = "pass the gateway's READ_TOKEN_FILE with --read-token-file; without one, it answers only its own machine";
-        return Err(remedy.to_owned());
-    }
-    if code.is_server_error() {
-        return Err(format!("its /status answered {code}"));
-    }
+    ensure!(
+        code != StatusCode::UNAUTHORIZED,
+        "pass the gateway's READ_TOKEN_FILE with --read-token-file; without one, it answers only its own machine"
+    );
+    ensure!(!code.is_server_error(), "its /status answered {code}");
 
     // A proxy in front of the gateway may pass on only the probe.
     let body = response.bytes().await.map_err(describe)?;

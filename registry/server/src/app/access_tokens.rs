@@ -71,7 +71,7 @@ impl AccessTokens {
 }
 
 /// Writes the read token of `key`, unless the operator has put another secret into the file. The
-/// token of an earlier authority key is replaced, since whoever stole that key can derive it.
+/// token of an earlier authority key is replaced, since a thief of that key can derive it.
 fn write_derived_read_token(file: &Path, key: &TokenDerivationKey) -> Result<(), SecretError> {
     let secret = Sha256::new()
         .chain_update("axolotl read token")
