@@ -14,7 +14,21 @@ import sys
 from pathlib import Path
 from unittest.mock import patch
 
-from consortium import FOUNDER, HOME, ORG2, PACKAGE, PLAYBOOKS, REPOSITORY, at_once, bed, run, settle, status, transfers, until
+from consortium import (
+    FOUNDER,
+    HOME,
+    ORG2,
+    PACKAGE,
+    PLAYBOOKS,
+    REPOSITORY,
+    at_once,
+    bed,
+    run,
+    settle,
+    status,
+    transfers,
+    until,
+)
 
 RELEASE_0_7 = "59c7b039"
 BUILD = [REPOSITORY / "scripts/build-release.sh", RELEASE_0_7]
