@@ -22,11 +22,11 @@ async fn fill(rpc: &JsonRpcClient, first: u64) -> anyhow::Result<u64> {
     for nonce in first.. {
         let raw = Call::data(1, nonce, 100_000).sign()?;
         let hash = keccak256(&raw);
-        if rpc.send_raw(&raw).await.is_err() {
-            return Ok(nonce);
-        }
         let end = std::time::Instant::now() + DEADLINE;
+        let mut is_sent = false;
         loop {
+            // If the journal meets the full disk first, the node refuses clients and may recover.
+            is_sent = is_sent || rpc.send_raw(&raw).await.is_ok();
             match rpc.receipt(hash).await {
                 Err(_) => return Ok(nonce),
                 Ok(Some(_)) => break,
