@@ -32,14 +32,7 @@ pub(crate) async fn growing_timelines(
         ));
     }
     sleep(wait).await;
-    grown_timelines(archive, watched)
-}
 
-/// Returns the timelines that have grown beyond `watched` by now.
-pub(crate) fn grown_timelines(
-    archive: &Archive,
-    watched: &[ArchivedTimeline],
-) -> Result<Vec<TimelineId>, ArchiveError> {
     let mut ends = archive.merged_catalog()?.timeline_ends();
     ends.retain(|id, end| {
         let listed = watched.iter().find(|timeline| timeline.id == *id);

@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     backup::{
-        growth::{growing_timelines, grown_timelines},
+        growth::growing_timelines,
         single::{CLEAR, GENESIS, REGISTRY},
         singles::{self, FoundSingle, SnapshotFile},
         stored::{AccessArgs, ListedArchive, plain_directory, url_of},
@@ -570,17 +570,13 @@ impl Backup {
     }
 
     /// Fails if the archive has grown since it was opened, which shows that the old site still
-    /// runs. If it has a continuous archiver, waits long enough for that to add blocks.
+    /// runs. Waits even if there is no segment: an archiver's retention may just have removed the last.
     pub(super) async fn ensure_not_growing(&self) -> anyhow::Result<()> {
         let Some(archive) = self.archive() else {
             return Ok(());
         };
         let listed = self.archived_timelines();
-        let growing = if self.is_continuous {
-            growing_timelines(archive, &self.spec, listed, self.contents_listed_at).await
-        } else {
-            grown_timelines(archive, listed)
-        };
+        let growing = growing_timelines(archive, &self.spec, listed, self.contents_listed_at).await;
 
         ensure!(
             growing.with_context(|| self.url.to_string())?.is_empty(),
